@@ -107,6 +107,12 @@ story("a leader that is cut off returns stale leader-local reads, and no stale l
   }).toPass();
   await page.keyboard.press("Escape");
 
+  // Starting over before the next step would discard these reads.
+  await expect(async () => {
+    const { guarantees } = await checkSavedHistory(page);
+    expect(guarantees["leader-local"].linearizable.violations).toBeGreaterThan(0);
+  }).toPass();
+
   const healed = await next("Heal the network");
   expect(healed.facts.linearizable).toMatch(/^0 of [1-9]\d* stale$/);
   await expect(cell("linearizable", old)).toContainText("current");
@@ -114,7 +120,6 @@ story("a leader that is cut off returns stale leader-local reads, and no stale l
   await expect(page.getByRole("status")).toHaveAttribute("data-verdict", "ok");
   const { verdict, guarantees } = await checkSavedHistory(page);
   expect([verdict, guarantees.linearizable.linearizable.violations]).toEqual(["ok", 0]);
-  expect(guarantees["leader-local"].linearizable.violations).toBeGreaterThan(0);
 });
 
 story("a slow clock makes lease reads stale, and the page's verdict is that of quorate check", async ({ page, next, cell, track }) => {
