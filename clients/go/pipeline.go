@@ -23,25 +23,38 @@ const (
 
 	// batchCallsMax keeps a message within the 64 KiB that every member accepts.
 	batchCallsMax = 32
+
+	// streamBytesMax retires a stream in time for nginx, which applies its limit for one request, by default 1 MiB,
+	// to a whole stream.
+	streamBytesMax = 512 << 10
+
+	// gRPC puts a flag and a length before each message.
+	messagePrefixBytes = 5
 )
 
 // A pipeline carries concurrent gets and puts to one member in batches, which costs both sides much less than a
 // stream for each.
+//
+// It takes new calls until it is retired, and ends after its last response. A member cannot cancel a single call, so a
+// caller that gives up retires the pipeline, and the whole stream is cancelled once nobody waits for it.
 type pipeline struct {
-	fields   metadata.MD // a stream keeps the token with which it was opened
-	queue    chan *pipelined
-	replaced chan struct{}
-	ctx      context.Context
-	end      context.CancelCauseFunc // its cause is the stream's error
+	fields  metadata.MD // a stream keeps the token with which it was opened
+	queue   chan *pipelined
+	retired context.Context
+	retire  context.CancelFunc
+	ctx     context.Context
+	end     context.CancelCauseFunc // its cause is the stream's error
 
-	mutex   sync.Mutex
-	lastID  uint64
-	waiting map[uint64]*pipelined
+	mutex        sync.Mutex
+	lastID       uint64
+	waiting      map[uint64]*pipelined
+	hasAbandoned bool
 }
 
 type pipelined struct {
-	call   *pb.PipelineCall
-	answer chan *pb.PipelineAnswer
+	call     *pb.PipelineCall
+	answer   *pb.PipelineAnswer // guarded by the pipeline's mutex
+	answered chan struct{}
 }
 
 // viaPipeline makes one attempt of a call. Like [member.Invoke], it says whether a failed request was sent.
@@ -50,34 +63,62 @@ func (c *Client) viaPipeline(ctx context.Context, m *member, call *pb.PipelineCa
 		call.TimeoutMs = uint64(max(time.Until(deadline).Milliseconds(), 1))
 	}
 
-	p := c.pipelineTo(ctx, m)
-	request := p.register(call)
-	defer p.forget(call.Id)
-
-	select {
-	case p.queue <- request:
-	case <-p.ctx.Done():
-		return nil, fromStatus(context.Cause(p.ctx), m.endpoint, false)
-	case <-ctx.Done():
-		return nil, fromStatus(ctx.Err(), m.endpoint, false)
-	}
-
-	select {
-	case answer := <-request.answer:
-		if failure := answer.GetFailure(); failure != nil {
-			return nil, fromStatus(statusOf(failure), m.endpoint, true)
+	for {
+		p := c.pipelineTo(ctx, m)
+		request := p.register(call)
+		if request == nil {
+			continue
 		}
-		return answer, nil
-	case <-p.ctx.Done():
-		// Whatever has ended the stream, it says nothing about this call.
-		message := m.endpoint + ": " + status.Convert(context.Cause(p.ctx)).Message()
-		return nil, &Error{Reason: "connection", Message: message, MaybeApplied: true, remedy: retry}
-	case <-ctx.Done():
-		return nil, fromStatus(ctx.Err(), m.endpoint, true)
+
+		var cause error
+		select {
+		case p.queue <- request:
+			return p.await(ctx, m, request)
+		case <-p.retired.Done():
+		case <-p.ctx.Done():
+			cause = context.Cause(p.ctx)
+		case <-ctx.Done():
+			cause = ctx.Err()
+		}
+
+		p.leave(request, false)
+		if cause != nil {
+			return nil, fromStatus(cause, m.endpoint, false)
+		}
 	}
 }
 
-// pipelineTo returns the member's pipeline. It opens a new one if the last has ended, or has other metadata than ctx.
+// await waits for the response to a call that may have been sent.
+func (p *pipeline) await(ctx context.Context, m *member, request *pipelined) (*pb.PipelineAnswer, error) {
+	select {
+	case <-request.answered:
+	case <-p.ctx.Done():
+	case <-ctx.Done():
+	}
+
+	answer := p.leave(request, true)
+	switch {
+	case answer.GetFailure() != nil:
+		err := fromStatus(statusOf(answer.GetFailure()), m.endpoint, true)
+		if err.remedy == retry {
+			// A balancer may give the retry a better member, but only on a new stream.
+			p.retire()
+		}
+		return nil, err
+
+	case answer != nil:
+		return answer, nil
+
+	case ctx.Err() != nil:
+		return nil, fromStatus(ctx.Err(), m.endpoint, true)
+	}
+
+	// Whatever has ended the stream, it says nothing about this call.
+	message := m.endpoint + ": " + status.Convert(context.Cause(p.ctx)).Message()
+	return nil, &Error{Reason: "connection", Message: message, MaybeApplied: true, remedy: retry}
+}
+
+// pipelineTo returns the member's pipeline. It opens a new one if the last is retired, or has other metadata than ctx.
 func (c *Client) pipelineTo(ctx context.Context, m *member) *pipeline {
 	fields, _ := metadata.FromOutgoingContext(ctx)
 
@@ -85,18 +126,14 @@ func (c *Client) pipelineTo(ctx context.Context, m *member) *pipeline {
 	defer m.pipelineMutex.Unlock()
 
 	if old := m.pipeline; old != nil {
-		if old.ctx.Err() == nil && maps.EqualFunc(old.fields, fields, slices.Equal) {
+		if old.ctx.Err() == nil && old.retired.Err() == nil && maps.EqualFunc(old.fields, fields, slices.Equal) {
 			return old
 		}
-		close(old.replaced)
+		old.retire()
 	}
 
-	p := &pipeline{
-		fields:   fields,
-		queue:    make(chan *pipelined),
-		replaced: make(chan struct{}),
-		waiting:  map[uint64]*pipelined{},
-	}
+	p := &pipeline{fields: fields, queue: make(chan *pipelined), waiting: map[uint64]*pipelined{}}
+	p.retired, p.retire = context.WithCancel(context.Background())
 	p.ctx, p.end = context.WithCancelCause(c.closed)
 	c.spawn(func() { p.end(p.run(c, m)) })
 
@@ -121,23 +158,20 @@ func (p *pipeline) run(c *Client, m *member) error {
 		if err != nil {
 			return err
 		}
-		for _, answer := range response.GetAnswers() {
-			if request := p.forget(answer.GetId()); request != nil {
-				request.answer <- answer
-			}
-		}
+		p.deliver(response.GetAnswers())
 	}
 }
 
 func (p *pipeline) send(stream grpc.BidiStreamingClient[pb.PipelineRequest, pb.PipelineResponse]) {
-	for {
+	// The member answers the calls that it has, and then ends the stream.
+	defer stream.CloseSend()
+
+	for sentBytes := 0; sentBytes < streamBytesMax; {
 		var batch []*pb.PipelineCall
 		select {
 		case first := <-p.queue:
 			batch = append(batch, first.call)
-		case <-p.replaced:
-			// The member answers the calls that it has, and then ends the stream.
-			_ = stream.CloseSend()
+		case <-p.retired.Done():
 			return
 		case <-p.ctx.Done():
 			return
@@ -155,31 +189,58 @@ func (p *pipeline) send(stream grpc.BidiStreamingClient[pb.PipelineRequest, pb.P
 		}
 
 		// If this fails, Recv returns the cause.
-		if stream.Send(&pb.PipelineRequest{Calls: batch}) != nil {
+		message := &pb.PipelineRequest{Calls: batch}
+		if stream.Send(message) != nil {
 			return
 		}
+		sentBytes += messagePrefixBytes + proto.Size(message)
 	}
+	p.retire()
 }
 
+// register returns nil if the pipeline is retired.
 func (p *pipeline) register(call *pb.PipelineCall) *pipelined {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 
+	if p.retired.Err() != nil {
+		return nil
+	}
+
 	p.lastID++
 	call.Id = p.lastID
-	request := &pipelined{call: call, answer: make(chan *pb.PipelineAnswer, 1)}
+	request := &pipelined{call: call, answered: make(chan struct{})}
 	p.waiting[call.Id] = request
 	return request
 }
 
-// forget returns the call, or nil if it is no longer waiting.
-func (p *pipeline) forget(id uint64) *pipelined {
+func (p *pipeline) deliver(answers []*pb.PipelineAnswer) {
 	p.mutex.Lock()
 	defer p.mutex.Unlock()
 
-	request := p.waiting[id]
-	delete(p.waiting, id)
-	return request
+	for _, answer := range answers {
+		if request := p.waiting[answer.GetId()]; request != nil && request.answer == nil {
+			request.answer = answer
+			close(request.answered)
+		}
+	}
+}
+
+// leave ends a caller's wait. It returns the response, or nil if none has arrived.
+func (p *pipeline) leave(request *pipelined, wasSent bool) *pb.PipelineAnswer {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+
+	delete(p.waiting, request.call.Id)
+	if wasSent && request.answer == nil {
+		p.hasAbandoned = true
+		p.retire()
+	}
+
+	if p.hasAbandoned && len(p.waiting) == 0 {
+		p.end(context.Canceled)
+	}
+	return request.answer
 }
 
 // statusOf returns the error with which a call of its own would have failed.
