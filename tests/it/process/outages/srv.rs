@@ -64,7 +64,14 @@ async fn a_certificate_must_be_valid_for_the_target() {
     names.publish("up", &cluster.endpoints());
     names.publish("other", &cluster.endpoints());
 
-    run(&srv("up"), &format!("health --tls-ca {dir}/ca.pem")).expect(0);
+    // A member serves reads a moment before it reports that it is ready.
+    let health = format!("health --tls-ca {dir}/ca.pem");
+    eventually("the member is healthy", SOON, async || match run(&srv("up"), &health) {
+        done if done.code == Some(0) => Ok(()),
+        done => Err(format!("{done:?}")),
+    })
+    .await;
+
     let refused = run(&srv("other"), &format!("status --tls-ca {dir}/ca.pem")).expect(3);
     assert!(refused.stderr.contains("certificate"), "{refused:?}");
 }
