@@ -112,10 +112,7 @@ func (p *pipeline) await(ctx context.Context, m *member, request *pipelined) (*p
 	case ctx.Err() != nil:
 		return nil, fromStatus(ctx.Err(), m.endpoint, true)
 	}
-
-	// Whatever has ended the stream, it says nothing about this call.
-	message := m.endpoint + ": " + status.Convert(context.Cause(p.ctx)).Message()
-	return nil, &Error{Reason: "connection", Message: message, MaybeApplied: true, remedy: retry}
+	return nil, fromStatus(context.Cause(p.ctx), m.endpoint, true)
 }
 
 // pipelineTo returns the member's pipeline. It opens a new one if the last is retired, or has other metadata than ctx.
@@ -148,15 +145,20 @@ func (p *pipeline) run(c *Client, m *member) error {
 		return err
 	}
 
-	// Send nothing until the member has accepted the stream, so that a rejection leaves no outcome unknown.
-	if header, _ := stream.Header(); header != nil {
-		c.spawn(func() { p.send(stream) })
+	// The calls directly follow the stream's headers, so a new stream costs no round trip.
+	c.spawn(func() { p.send(stream) })
+
+	// If the stream is rejected, each call would have got the same error by itself.
+	if header, _ := stream.Header(); header == nil {
+		_, err := stream.Recv()
+		return err
 	}
 
 	for {
 		response, err := stream.Recv()
 		if err != nil {
-			return err
+			// Whatever has ended an accepted stream, it says nothing about the calls on it.
+			return status.Error(codes.Unavailable, status.Convert(err).Message())
 		}
 		p.deliver(response.GetAnswers())
 	}

@@ -15,7 +15,8 @@ import (
 	"quorate.invalid/quorate/internal/pb"
 )
 
-// A scriptedMember serves only pipelines, and answers each get at once unless its key is "stuck".
+// A scriptedMember serves only pipelines, and answers each get at once unless its key is "stuck". Its headers
+// come with the first response, so a client that waited for them would never send a call.
 type scriptedMember struct {
 	pb.UnimplementedKvServer
 
@@ -36,10 +37,6 @@ func (s *scriptedMember) start(t *testing.T) *Client {
 
 func (s *scriptedMember) Pipeline(stream grpc.BidiStreamingServer[pb.PipelineRequest, pb.PipelineResponse]) error {
 	fails := s.streams.Add(1) == 1 && s.firstStreamFails
-	if err := stream.SendHeader(nil); err != nil {
-		return err
-	}
-
 	var stuck sync.WaitGroup
 	defer stuck.Wait()
 
