@@ -132,6 +132,11 @@ func (m *member) noteAnswer() {
 }
 
 func (m *member) noteFailure(failure *Error) {
+	// Other calls report this failure as the reason for their wait, and their own outcome may be certain.
+	if failure.Reason == "unknown_outcome" {
+		failure = &Error{Reason: "connection", Message: m.endpoint + " has failed to complete an earlier write"}
+	}
+
 	m.failure.Store(failure)
 	m.failedAt.Store(uptime())
 }

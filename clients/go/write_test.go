@@ -160,3 +160,15 @@ func TestTTLsLeaveNoLeaseBehind(t *testing.T) {
 func TestTheIDOfALeaseHasTheClustersFormat(t *testing.T) {
 	equal(t, fmt.Sprintf("%x", ttlLeaseID([]byte("key"), 30*day, 7<<44)), "3c54548500007")
 }
+
+func TestAWaitingWriteDoesNotBorrowTheUnknownOutcomeOfAnother(t *testing.T) {
+	t.Parallel()
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+	proxies[0].Silence()
+	client.members[0].noteFailure(&Error{Reason: "unknown_outcome", MaybeApplied: true})
+
+	// This write gives up while it waits for the session.
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	hasReason(t, errorOf(client.Put(ctx, "key", "1")), "connection")
+}
