@@ -62,27 +62,28 @@ impl Search<'_> {
         limit: usize,
     ) -> Result<Vec<Change>, Error> {
         let (mut changes, mut last, mut span) = (Vec::new(), until, limit as u64);
-        let (mut was_quiet, mut newest_put) = (false, None);
+        let (mut was_quiet, mut hint) = (false, None);
 
         while last >= *oldest && changes.len() < limit {
+            let mut first = (last.saturating_sub(span) + 1).max(*oldest);
+
             // A long span across a quiet time would also fetch many of the changes before it. So the spans begin small
-            // again at the newest put.
-            if was_quiet && newest_put.is_none() {
-                newest_put = Some(self.newest_put_until(last).await);
+            // again at the newest change. Finding that visits every key, so a range asks only once.
+            if was_quiet && (hint.is_none() || self.filter.keys.single().is_some()) {
+                hint = Some(self.newest_change(first, last).await.unwrap_or(0));
             }
-            if let Some(put) = newest_put.filter(|put| (last.saturating_sub(span) + 1..=last).contains(put)) {
-                span = (last - put).saturating_add((limit - changes.len()) as u64);
+            let restart = hint.filter(|revision| (first..=last).contains(revision));
+            if let Some(revision) = restart {
+                first = (revision.saturating_sub((limit - changes.len()) as u64) + 1).max(*oldest);
             }
 
-            let first = (last.saturating_sub(span) + 1).max(*oldest);
             self.progress.print(&format!("reading the revisions {first} to {last}"), false);
 
             match self.last_changes(first, last, limit - changes.len()).await {
                 Ok(found) => {
                     was_quiet = found.is_empty();
                     changes.extend(found.into_iter().rev());
-                    let is_restart = newest_put.is_some_and(|put| (first..=last).contains(&put));
-                    span = if is_restart { limit as u64 } else { span.saturating_mul(SPAN_GROWTH) };
+                    span = if restart.is_some() { limit as u64 } else { span.saturating_mul(SPAN_GROWTH) };
                     last = first - 1;
                 }
                 Err(Error::Compacted { compacted, .. }) if compacted > *oldest => *oldest = compacted,
@@ -92,11 +93,11 @@ impl Search<'_> {
         Ok(changes)
     }
 
-    /// Returns the highest mod revision of the keys at a revision, or 0 if there is none. It is only a hint, so an error
-    /// results in 0 too.
-    async fn newest_put_until(&self, revision: Revision) -> Revision {
+    /// Returns the highest mod revision of the keys at the revision `last`. If no key exists, returns the newest deletion
+    /// since the revision `first`. This is only a hint, so an error results in `None`.
+    async fn newest_change(&self, first: Revision, last: Revision) -> Option<Revision> {
         let newest = Range {
-            revision,
+            revision: last,
             sort_by: SortBy::ModRevision,
             descending: true,
             limit: 1,
@@ -104,8 +105,14 @@ impl Search<'_> {
             ..Range::new(self.filter.keys.clone())
         };
         let Source { client, options } = self.source;
-        let answer = client.range_with(newest, Consistency::default(), options.clone()).await;
-        answer.ok().and_then(|mut answer| answer.result.kvs.pop()).map_or(0, |pair| pair.mod_revision)
+        let answer = client.range_with(newest, Consistency::default(), options.clone()).await.ok()?;
+        if let Some(pair) = answer.result.kvs.first() {
+            return Some(pair.mod_revision);
+        }
+
+        let deletions = Search { filter: Watch { no_put: true, ..self.filter.clone() }, ..*self };
+        let newest = deletions.last_changes(first, last, 1).await.ok()?;
+        newest.back().map(|change| change.revision)
     }
 
     /// Returns the last `limit` changes in the revisions `first..=last`, oldest first.

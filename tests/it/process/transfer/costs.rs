@@ -36,6 +36,35 @@ async fn a_short_history_fetches_few_values() {
 }
 
 #[tokio::test]
+async fn the_history_of_a_deleted_key_fetches_few_values() {
+    const VALUE_BYTES: usize = 100_000;
+    let cluster = member(&[]).await;
+    let client = connect(&cluster);
+    let write_other_keys = async |count| {
+        let puts = (0..count).map(|_| client.put("other", "").into_future());
+        futures::future::try_join_all(puts).await.unwrap();
+    };
+
+    for (key, before_deletion, after_deletion) in [("a", 0, 200), ("b", 200, 0), ("c", 200, 200)] {
+        let mut put = 0;
+        for _ in 0..60 {
+            put = client.put(key, vec![b'x'; VALUE_BYTES]).await.unwrap().header.revision;
+        }
+        write_other_keys(before_deletion).await;
+        let deletion = client.delete(key).await.unwrap().header.revision;
+        write_other_keys(after_deletion).await;
+
+        let before = sent_bytes(&cluster).await;
+        let listed = cluster.cli(&["history", key, "--limit", "2"]).expect(0).stdout;
+        let values = (sent_bytes(&cluster).await - before) / VALUE_BYTES as f64;
+
+        let revisions: Vec<_> = listed.lines().filter_map(|line| line.split('\t').next()).collect();
+        assert_eq!(revisions, [deletion.to_string(), put.to_string()], "{listed}");
+        assert!(values < 5.0, "{values} values of {key}");
+    }
+}
+
+#[tokio::test]
 async fn scattered_keys_are_undone_without_reading_all_that_lies_between() {
     let cluster = member(&[]).await;
     let client = connect(&cluster);
