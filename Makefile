@@ -75,7 +75,7 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 ##@ Develop
 .PHONY: test test-ci test-long test-all check lint fix proto deps compiler
 .PHONY: lint-rust lint-others all-tiers ci-tier long-tier checked real-time-tests long-sim long-slow long-browser long-real-time-tests
-.PHONY: check-and-test check-in-background
+.PHONY: check-and-test check-in-background unoptimized-tests waiting-tests other-waiting-tests
 
 # Runs a command, and then lists the checks and tests that it has skipped.
 LIST_SKIPS := scripts/skips.sh
@@ -111,7 +111,7 @@ check-in-background:
 all-tiers: ci-tier long-tier
 
 ci-tier:
-	@$(BOTH) test checked
+	@$(BOTH) unoptimized-tests checked
 	@$(BOTH) test-sim real-time-tests
 
 long-tier: checked
@@ -120,8 +120,18 @@ long-tier: checked
 checked:
 	@CARGO_TERM_QUIET=true $(STAGE) nice scripts/build.sh checked >/dev/null
 
+unoptimized-tests:
+	@$(IN_TURN) test test-docs
+
 real-time-tests:
-	@$(IN_TURN) test-browser test-python test-go test-hosts test-planted test-slow BUGS='$(CI_PLANTED)'
+	@$(IN_TURN) waiting-tests test-slow
+
+# These mostly wait, so they share the machine. Some of the slow tests need all of it.
+waiting-tests:
+	@$(BOTH) test-python other-waiting-tests
+
+other-waiting-tests:
+	@$(IN_TURN) test-browser test-go test-hosts test-planted BUGS='$(CI_PLANTED)'
 
 long-sim:
 	@$(STAGE) scripts/test/rust.sh long-sim
@@ -165,7 +175,10 @@ compiler:
 	@scripts/deps.sh --build
 
 ##+ Run one suite of test-all
-.PHONY: test-slow test-sim test-python test-go torture-go test-browser test-hosts test-planted check-macos
+.PHONY: test-docs test-slow test-sim test-python test-go torture-go test-browser test-hosts test-planted check-macos
+
+test-docs: compiler ## Run the examples in the API documentation, and check what an embedding program compiles
+	@$(STAGE) scripts/test/rust.sh docs
 
 test-slow: deps ## Run the slow Rust tests, mostly on real processes, without the long tier
 	@$(LIST_SKIPS) $(STAGE) scripts/test/rust.sh slow

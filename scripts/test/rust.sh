@@ -1,7 +1,8 @@
 #!/bin/sh
 # Runs one part of the Rust tests (docs/testing.md).
 #   scripts/test/rust.sh fast       all but the simulator and the tests in tests/slow.txt
-#   scripts/test/rust.sh slow       the tests in tests/slow.txt, the examples in the documentation, and embedding.sh
+#   scripts/test/rust.sh docs       the examples in the documentation, and embedding.sh
+#   scripts/test/rust.sh slow       the tests in tests/slow.txt
 #   scripts/test/rust.sh sim        what only computes: the model, the simulator and the checker's tests
 #   scripts/test/rust.sh long-slow  the tests in tests/long.txt, which `slow` leaves out
 #   scripts/test/rust.sh long-sim   the simulator's tests named `long_tier::…`, which `sim` leaves out
@@ -71,10 +72,9 @@ simulated() {
     fi
 }
 
-slow() {
+docs() {
     $CARGO test --locked --doc -- --quiet
     scripts/test/embedding.sh
-    real_time $(only slow) $(without long)
 }
 
 sim() {
@@ -84,9 +84,10 @@ sim() {
 
 case "${1:-}" in
     fast) fast ;;
-    slow) slow ;;
+    docs) docs ;;
+    slow) real_time $(only slow) $(without long) ;;
     sim) sim ;;
     long-slow) real_time $(only long) ;;
     long-sim) simulated long_tier:: ;;
-    *) fail "usage: $0 fast | slow | sim | long-slow | long-sim" ;;
+    *) fail "usage: $0 fast | docs | slow | sim | long-slow | long-sim" ;;
 esac
