@@ -57,14 +57,26 @@ def test_a_lost_lock_writes_nothing_and_fails_its_block(store):
     assert not lock.held and not store.get("balance")
 
 
-@pytest.mark.parametrize("ttl", [None, 600])
-def test_an_overwritten_key_blocks_the_lock_until_its_block_ends(store, ttl):
-    with suppress(quorate.LockLost), store.lock("ledger") as lock:
+def test_an_overwritten_key_blocks_the_lock_until_its_block_ends(store):
+    with store.lock("ledger") as lock:
         store.put("attached", "", lease=lock.lease)
-        store.put(lock.guard.owner_key, "intruder", ttl=ttl)
+        store.put(lock.guard.owner_key, "intruder")
         with pytest.raises(quorate.NotAcquired):
             store.lock("ledger", wait=0).acquire()
+        lock.put("balance", "150")
     until(lambda: queued(store, "ledger") == 0)
+
+
+def test_a_key_on_another_lease_is_given_up_before_a_rival_gets_the_lock(store):
+    with pytest.raises(quorate.LockLost), store.lock("ledger") as lock:
+        store.put("attached", "", lease=lock.lease)
+        store.put(lock.guard.owner_key, "intruder", ttl=600)
+        store.lock("ledger", wait=60).acquire()
+
+        assert not lock.held
+        with pytest.raises(quorate.LockLost):
+            store.put("balance", "0", guards=[lock.guard])
+    assert queued(store, "ledger") == 1
 
 
 def test_a_loss_hides_no_other_exception(client):
