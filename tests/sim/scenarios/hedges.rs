@@ -3,7 +3,7 @@
 use std::{pin::pin, sync::Arc};
 
 use quorate_client::{Client, ClientBuilder};
-use quorate_types::{KeyRange, Level, mutant::Mutant};
+use quorate_types::{KeyRange, Level, Route, mutant::Mutant};
 use tokio::time::{sleep, timeout};
 
 use super::{Scenario, Stage};
@@ -22,20 +22,25 @@ pub fn scenarios() -> Vec<Scenario> {
     ]
 }
 
-/// A client whose puts are not cancelled on the member when a hedge wins, because they share a stream.
 fn client(stage: &Stage, sessions: bool) -> Client {
     let builder = ClientBuilder::new([1, 2, 3].map(client_addr)).env(stage.world().client_env());
     builder.sessions(sessions).build().expect("endpoints are valid")
 }
 
 /// Delays the messages between the clients and the leader while `calls` begin. Returns whether they ended meanwhile.
-async fn without_leader(stage: &Stage, calls: impl Future) -> bool {
-    let leader = stage.member(stage.leader(None).await).name();
+async fn without_leader(stage: &Stage, client: &Client, calls: impl Future) -> bool {
+    let id = stage.leader(None).await;
+    let leader = stage.member(id).name();
     let mut calls = pin!(calls);
-
     turmoil::hold(leader.as_str(), CLIENTS);
-    let has_ended = timeout(ms(1500), &mut calls).await.is_ok();
-    turmoil::release(leader.as_str(), CLIENTS);
+
+    // While this get waits on the same stream, an attempt that its hedge has overtaken is not cancelled.
+    let bystander = client.get("k").route(Route::Member(id)).into_future();
+    let (_, has_ended) = tokio::join!(bystander, async {
+        let has_ended = timeout(ms(1500), &mut calls).await.is_ok();
+        turmoil::release(leader.as_str(), CLIENTS);
+        has_ended
+    });
 
     if !has_ended {
         calls.await;
@@ -53,7 +58,7 @@ async fn late_put(stage: Arc<Stage>) {
             stage.read(&client, Level::Linearizable, 1).await;
         }
 
-        let has_ended = without_leader(&stage, stage.put(&client, "k", 0)).await;
+        let has_ended = without_leader(&stage, &client, stage.put(&client, "k", 0)).await;
         assert!(has_ended || !sessions, "hedges: a put has waited for a silent leader");
     }
 }
@@ -68,7 +73,7 @@ async fn late_lock(stage: Arc<Stage>) {
     }
 
     assert!(
-        without_leader(&stage, lock_and_release()).await,
+        without_leader(&stage, &client, lock_and_release()).await,
         "hedges: a lock has waited for a silent leader"
     );
     let queue = client.range(KeyRange::prefix("job")).await.unwrap().result.kvs;
