@@ -14,15 +14,15 @@ crates="quorate quorate-client quorate-config quorate-types"
 
 # describe SOURCES NAME: has rustdoc describe the crates in $work/NAME. The tool would do that too, but it would
 # ignore Cargo.lock, and check the dependencies again for each crate.
-describe() (
-    cd "$1"
+# Both versions are described with this checkout's toolchain, because the format of the description depends on it.
+describe() {
     rm -rf "$work/doc" "${work:?}/$2"
     # shellcheck disable=SC2046,SC2086 # one word per crate
     RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS="-Z unstable-options --output-format=json --document-private-items \
         --document-hidden-items --cap-lints=allow" $CARGO doc --locked --quiet --no-deps --lib --target-dir "$work" \
-        --no-default-features --features serde $(printf -- '--package %s ' $crates)
+        --manifest-path "$1/Cargo.toml" --no-default-features --features serde $(printf -- '--package %s ' $crates)
     mv "$work/doc" "$work/$2"
-)
+}
 
 # Optimizing the tool would take longer than all its runs.
 has cargo-semver-checks ||
