@@ -190,10 +190,9 @@ func (p *pipeline) send(stream grpc.BidiStreamingClient[pb.PipelineRequest, pb.P
 			}
 		}
 
-		// If this fails, Recv returns the cause.
 		message := &pb.PipelineRequest{Calls: batch}
 		if stream.Send(message) != nil {
-			return
+			return // Recv reports the cause
 		}
 		sentBytes += messagePrefixBytes + proto.Size(message)
 	}

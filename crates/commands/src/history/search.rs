@@ -68,7 +68,8 @@ impl Search<'_> {
             let mut first = (last.saturating_sub(span) + 1).max(*oldest);
 
             // A long span across a quiet time would also fetch many of the changes before it. So the spans begin small
-            // again at the newest change. Finding that visits every key, so a range asks only once.
+            // again at the newest change. The member visits every selected key to find that change, so it is looked up
+            // repeatedly only for a single key.
             if was_quiet && (hint.is_none() || self.filter.keys.single().is_some()) {
                 hint = Some(self.newest_change(first, last).await.unwrap_or(0));
             }
