@@ -1,24 +1,30 @@
 //! A machine's monotonic time and wall-clock time.
 
-use std::{ops::Add, time::Duration};
+use std::{
+    ops::{Add, Sub},
+    time::Duration,
+};
 
 use quorate_platform::{time_awake, time_since_1970, time_since_boot};
 
 use super::skew::process_time;
 
 /// A point in time on one machine's clock. Moments from different machines cannot be compared.
+///
+/// It counts nanoseconds in 64 bits, because the leader keeps several moments for each lease. Arithmetic saturates at the
+/// clock's origin, and 584 years after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Moment(Duration);
+pub struct Moment(u64);
 
 impl Moment {
     /// Creates a moment from the time elapsed since the clock's origin.
     pub fn from_origin(since: Duration) -> Moment {
-        Moment(since)
+        Moment(nanos(since))
     }
 
     /// The time elapsed since `earlier`. Zero if `earlier` is in the future.
     pub fn since(self, earlier: Moment) -> Duration {
-        self.0.saturating_sub(earlier.0)
+        Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 }
 
@@ -26,8 +32,20 @@ impl Add<Duration> for Moment {
     type Output = Moment;
 
     fn add(self, later: Duration) -> Moment {
-        Moment(self.0 + later)
+        Moment(self.0.saturating_add(nanos(later)))
     }
+}
+
+impl Sub<Duration> for Moment {
+    type Output = Moment;
+
+    fn sub(self, earlier: Duration) -> Moment {
+        Moment(self.0.saturating_sub(nanos(earlier)))
+    }
+}
+
+fn nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// A source of monotonic time and wall-clock time.
@@ -51,7 +69,7 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn now(&self) -> Moment {
-        Moment(process_time(time_since_boot))
+        Moment::from_origin(process_time(time_since_boot))
     }
 
     fn suspended(&self) -> Duration {

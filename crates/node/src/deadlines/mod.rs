@@ -64,10 +64,13 @@ struct Table {
     is_recording: bool,
 }
 
+/// All that the leader knows about one lease. There can be a million of these, so the fields are small.
 #[derive(Clone, Copy)]
 struct Deadline {
     at: Moment,
-    ttl: Duration,
+    /// When the log should mark the lease as idle ([`progress`]).
+    idle_at: Moment,
+    ttl_ms: u64,
     /// The log index of the grant. It distinguishes a lease from an earlier one with the same id.
     granted_at: u64,
     /// Whether the lease's expiry is being proposed.
@@ -80,16 +83,28 @@ struct Deadline {
 }
 
 impl Deadline {
-    fn new(at: Moment, ttl: Duration, granted_at: u64) -> Deadline {
+    /// Returns the deadline of a lease whose full time to live begins `now`.
+    fn new(now: Moment, ttl_ms: u64, granted_at: u64) -> Deadline {
+        let ttl = Duration::from_millis(ttl_ms);
         Deadline {
-            at,
-            ttl,
+            at: now + ttl,
+            idle_at: now + ttl / 2,
+            ttl_ms,
             granted_at,
             expiring: false,
             is_restored: false,
             is_renewed: false,
             is_vacated: false,
         }
+    }
+
+    fn ttl(&self) -> Duration {
+        Duration::from_millis(self.ttl_ms)
+    }
+
+    /// No renewal began later than this.
+    fn renewed_at(&self) -> Moment {
+        self.at - self.ttl()
     }
 }
 
@@ -152,17 +167,22 @@ impl Deadlines {
     pub fn renew(&self, lease: LeaseId, term: u64, from: Moment) -> Result<Option<Duration>, Error> {
         let mut table = self.table.lock();
         let table = tracked_in(term, &mut table)?;
-        let deadline = table.deadline(lease)?;
+        let mut deadline = table.deadline(lease)?;
         if deadline.is_restored {
             return Err(Error::LeaseNotFound(lease));
         }
         if deadline.expiring {
             return Ok(None);
         }
+
         // A delayed keep-alive must not undo the extension granted by a more recent keep-alive.
-        table.set(lease, Deadline { at: deadline.at.max(from + deadline.ttl), is_renewed: true, ..deadline });
-        if table.progress.renew(lease, from) {
-            return Ok(Some(deadline.ttl));
+        deadline.at = deadline.at.max(from + deadline.ttl());
+        deadline.is_renewed = true;
+        let is_unmarked = table.progress.renew(lease, &mut deadline);
+        table.set(lease, deadline);
+
+        if is_unmarked {
+            return Ok(Some(deadline.ttl()));
         }
         self.progress_requested.notify_one();
         Ok(None)
@@ -179,7 +199,7 @@ impl Deadlines {
     pub fn take_progress(&self, now: Moment, may_mark: bool) -> Option<LeaseProgress> {
         let mut table = self.table.lock();
         let table = table.as_mut()?;
-        let progress = table.progress.take(now, may_mark)?;
+        let progress = table.progress.take(now, may_mark, &table.leases)?;
         table.is_recording = true;
         Some(LeaseProgress { term: table.term, ..progress })
     }
@@ -189,7 +209,9 @@ impl Deadlines {
         if let Some(table) = self.table.lock().as_mut() {
             table.is_recording = false;
             for lease in leases {
-                table.progress.resume(*lease);
+                if let Some(deadline) = table.leases.get_mut(lease) {
+                    table.progress.resume(*lease, deadline);
+                }
             }
         }
     }
@@ -197,7 +219,7 @@ impl Deadlines {
     /// Has the log record the countdown of every lease, even if it was renewed just now.
     pub fn make_all_idle(&self, now: Moment) {
         if let Some(table) = self.table.lock().as_mut() {
-            table.progress.make_all_idle(now);
+            table.progress.make_all_idle(now, &mut table.leases);
         }
         self.progress_requested.notify_one();
     }
@@ -281,10 +303,10 @@ impl Table {
     fn inherit(term: u64, now: Moment, clock: Duration, times: &[LeaseTime]) -> Table {
         let deadline = |&LeaseTime { record, idle_since_ms, is_restored }: &LeaseTime| {
             let LeaseRecord { lease, ttl_ms, granted_at, .. } = record;
-            let ttl = Duration::from_millis(ttl_ms);
+            let fresh = Deadline::new(now, ttl_ms, granted_at);
             let idle = idle_since_ms.map(|since_ms| clock.saturating_sub(Duration::from_millis(since_ms)));
-            let at = now + ttl.saturating_sub(idle.unwrap_or_default());
-            (lease, Deadline { is_restored, ..Deadline::new(at, ttl, granted_at) })
+            let at = now + fresh.ttl().saturating_sub(idle.unwrap_or_default());
+            (lease, Deadline { at, idle_at: now, is_restored, ..fresh })
         };
         // Collecting builds a tree in one pass, which is many times faster than inserting.
         let leases: BTreeMap<_, _> = times.iter().map(deadline).collect();
@@ -302,16 +324,12 @@ impl Table {
     fn apply(&mut self, change: LeaseChange, now: Moment) {
         match change {
             LeaseChange::Granted { lease, ttl_ms, granted_at } => {
-                let ttl = Duration::from_millis(ttl_ms);
-                self.vacated.remove(&lease);
-                self.set(lease, Deadline::new(now + ttl, ttl, granted_at));
-                self.progress.grant(lease, ttl, now);
-            }
-            LeaseChange::Ended { lease } => {
+                let deadline = Deadline::new(now, ttl_ms, granted_at);
                 self.remove(lease);
-                self.vacated.remove(&lease);
-                self.progress.remove(lease);
+                self.set(lease, deadline);
+                self.progress.grant(lease, &deadline);
             }
+            LeaseChange::Ended { lease } => self.remove(lease),
             LeaseChange::Vacated { lease } => {
                 if let Some(deadline) = self.leases.get_mut(&lease) {
                     deadline.is_vacated = true;
@@ -324,7 +342,7 @@ impl Table {
 
     /// Returns the deadline of a lease, unless it is ending ([`LeaseRecord::is_ending`]).
     fn deadline(&self, lease: LeaseId) -> Result<Deadline, Error> {
-        let found = self.leases.get(&lease).filter(|deadline| !deadline.ttl.is_zero());
+        let found = self.leases.get(&lease).filter(|deadline| deadline.ttl_ms > 0);
         found.copied().ok_or(Error::LeaseNotFound(lease))
     }
 
@@ -336,14 +354,17 @@ impl Table {
     }
 
     fn set(&mut self, lease: LeaseId, deadline: Deadline) {
-        self.remove(lease);
-        self.leases.insert(lease, deadline);
+        if let Some(former) = self.leases.insert(lease, deadline) {
+            self.queue.remove(&(former.at, lease));
+        }
         self.queue.insert((deadline.at, lease));
     }
 
     fn remove(&mut self, lease: LeaseId) {
         if let Some(deadline) = self.leases.remove(&lease) {
             self.queue.remove(&(deadline.at, lease));
+            self.vacated.remove(&lease);
+            self.progress.remove(lease, &deadline);
         }
     }
 }

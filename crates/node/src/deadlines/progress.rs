@@ -15,6 +15,8 @@ use quorate_common::env::Moment;
 use quorate_store::state::{IdleLease, LeaseProgress, LeaseTime};
 use quorate_types::LeaseId;
 
+use super::Deadline;
+
 /// The maximum number of leases that one log entry marks, and that it resumes.
 const LEASES_MAX: usize = 512;
 
@@ -31,87 +33,78 @@ pub struct Progress {
     started: Moment,
     clock_at_start: Duration,
     last_reading: Option<Moment>,
-    leases: BTreeMap<LeaseId, Tracked>,
     /// The leases that are not marked, by the time at which they count as idle.
     unmarked: BTreeSet<(Moment, LeaseId)>,
-    /// The leases that are marked, by their time to live.
-    idle: BTreeSet<(Duration, LeaseId)>,
+    /// The leases that are marked, by their time to live in milliseconds.
+    idle: BTreeSet<(u64, LeaseId)>,
     /// The idle leases for which a keep-alive has arrived.
     resuming: BTreeSet<LeaseId>,
 }
 
-#[derive(Clone, Copy)]
-struct Tracked {
-    ttl: Duration,
-    /// No renewal began later than this.
-    renewed: Moment,
-    idle_at: Moment,
-}
-
 impl Progress {
-    /// Tracks the leases that earlier leaders have granted.
+    /// Tracks the leases that earlier leaders have granted. Those that are not marked count as idle from `now`.
     pub fn inherit(now: Moment, clock: Duration, times: &[LeaseTime]) -> Progress {
-        let ttl = |time: &LeaseTime| Duration::from_millis(time.record.ttl_ms);
-        let tracked = |time: &LeaseTime| Tracked { ttl: ttl(time), renewed: now, idle_at: now };
         let marked = |is_marked| times.iter().filter(move |time| time.idle_since_ms.is_some() == is_marked);
         Progress {
             started: now,
             clock_at_start: clock,
             last_reading: None,
-            leases: times.iter().map(|time| (time.record.lease, tracked(time))).collect(),
             unmarked: marked(false).map(|time| (now, time.record.lease)).collect(),
-            idle: marked(true).map(|time| (ttl(time), time.record.lease)).collect(),
+            idle: marked(true).map(|time| (time.record.ttl_ms, time.record.lease)).collect(),
             resuming: BTreeSet::new(),
         }
     }
 
-    pub fn grant(&mut self, lease: LeaseId, ttl: Duration, now: Moment) {
-        self.remove(lease);
+    pub fn grant(&mut self, lease: LeaseId, deadline: &Deadline) {
         // A lease without a time to live is ending, and is due under every leader.
-        if !ttl.is_zero() {
-            let idle_at = now + ttl / 2;
-            self.leases.insert(lease, Tracked { ttl, renewed: now, idle_at });
-            self.unmarked.insert((idle_at, lease));
+        if deadline.ttl_ms > 0 {
+            self.unmarked.insert((deadline.idle_at, lease));
         }
     }
 
-    pub fn remove(&mut self, lease: LeaseId) {
-        let Some(Tracked { ttl, idle_at, .. }) = self.leases.remove(&lease) else { return };
-        self.unmarked.remove(&(idle_at, lease));
-        self.idle.remove(&(ttl, lease));
+    pub fn remove(&mut self, lease: LeaseId, deadline: &Deadline) {
+        self.unmarked.remove(&(deadline.idle_at, lease));
+        self.idle.remove(&(deadline.ttl_ms, lease));
         self.resuming.remove(&lease);
     }
 
-    /// Records a keep-alive that arrived at `from`. Returns false if the log must resume the lease first.
-    pub fn renew(&mut self, lease: LeaseId, from: Moment) -> bool {
-        let Some(tracked) = self.leases.get_mut(&lease) else { return true };
-        let is_unmarked = self.unmarked.remove(&(tracked.idle_at, lease));
-        tracked.renewed = tracked.renewed.max(from);
-        tracked.idle_at = tracked.renewed + tracked.ttl / 2;
-        match is_unmarked {
-            true => self.unmarked.insert((tracked.idle_at, lease)),
-            false => self.resuming.insert(lease),
-        };
+    /// Records a keep-alive that has extended `deadline`. Returns false if the log must resume the lease first.
+    pub fn renew(&mut self, lease: LeaseId, deadline: &mut Deadline) -> bool {
+        let is_unmarked = self.unmarked.remove(&(deadline.idle_at, lease));
+        deadline.idle_at = deadline.renewed_at() + deadline.ttl() / 2;
+
+        if is_unmarked {
+            self.unmarked.insert((deadline.idle_at, lease));
+        } else {
+            self.resuming.insert(lease);
+        }
         is_unmarked
     }
 
     /// Records that the log has resumed a lease.
-    pub fn resume(&mut self, lease: LeaseId) {
-        if let Some(tracked) = self.leases.get(&lease).filter(|_| self.resuming.remove(&lease)) {
-            self.idle.remove(&(tracked.ttl, lease));
-            // The keep-alive that requested the resumption may have waited a long time. Delay the next idle mark, so
-            // that the keep-alive can renew the lease before it is marked again.
-            let idle_at = tracked.idle_at.max(self.last_reading.unwrap_or(self.started) + tracked.ttl / 2);
-            self.leases.insert(lease, Tracked { idle_at, ..*tracked });
-            self.unmarked.insert((idle_at, lease));
+    pub fn resume(&mut self, lease: LeaseId, deadline: &mut Deadline) {
+        if !self.resuming.remove(&lease) {
+            return;
         }
+        self.idle.remove(&(deadline.ttl_ms, lease));
+
+        // The keep-alive that requested the resumption may have waited a long time. Delay the next idle mark, so
+        // that the keep-alive can renew the lease before it is marked again.
+        let resumed_at = self.last_reading.unwrap_or(self.started);
+        deadline.idle_at = deadline.idle_at.max(resumed_at + deadline.ttl() / 2);
+        self.unmarked.insert((deadline.idle_at, lease));
     }
 
     /// Returns what is due to be recorded, without the term and the applied index. The idle leases count as
     /// marked from now on, because their mark may be committed at any time.
-    pub fn take(&mut self, now: Moment, may_mark: bool) -> Option<LeaseProgress> {
+    pub fn take(
+        &mut self,
+        now: Moment,
+        may_mark: bool,
+        leases: &BTreeMap<LeaseId, Deadline>,
+    ) -> Option<LeaseProgress> {
         let marks_max = if may_mark { LEASES_MAX } else { 0 };
-        let idle: Vec<_> = std::iter::from_fn(|| self.mark_next(now)).take(marks_max).collect();
+        let idle: Vec<_> = std::iter::from_fn(|| self.mark_next(now, leases)).take(marks_max).collect();
         let resumed: Vec<_> = self.resuming.iter().copied().take(LEASES_MAX).collect();
         if idle.is_empty() && resumed.is_empty() && !(may_mark && self.is_reading_due(now)) {
             return None;
@@ -122,9 +115,9 @@ impl Progress {
     }
 
     /// Makes every lease due to be marked.
-    pub fn make_all_idle(&mut self, now: Moment) {
+    pub fn make_all_idle(&mut self, now: Moment, leases: &mut BTreeMap<LeaseId, Deadline>) {
         for (_, lease) in std::mem::take(&mut self.unmarked) {
-            self.leases.entry(lease).and_modify(|tracked| tracked.idle_at = now);
+            leases.entry(lease).and_modify(|deadline| deadline.idle_at = now);
             self.unmarked.insert((now, lease));
         }
     }
@@ -136,20 +129,21 @@ impl Progress {
         has_marks && (self.idle.is_empty() || self.last_reading.is_some())
     }
 
-    fn mark_next(&mut self, now: Moment) -> Option<IdleLease> {
+    fn mark_next(&mut self, now: Moment, leases: &BTreeMap<LeaseId, Deadline>) -> Option<IdleLease> {
         self.unmarked.first().filter(|(idle_at, _)| *idle_at <= now)?;
         let (_, lease) = self.unmarked.pop_first()?;
-        let Tracked { ttl, renewed, .. } = *self.leases.get(&lease)?;
-        self.idle.insert((ttl, lease));
+        let deadline = leases.get(&lease)?;
+        self.idle.insert((deadline.ttl_ms, lease));
         // Rounded up, so that the lease never seems to be idle for longer than it is.
-        let since_ms = self.clock_at(renewed).as_nanos().div_ceil(1_000_000) as u64;
+        let since_ms = self.clock_at(deadline.renewed_at()).as_nanos().div_ceil(1_000_000) as u64;
         Some(IdleLease { lease, since_ms })
     }
 
     /// The first reading of a term is due at once, in case the term is very short.
     fn is_reading_due(&self, now: Moment) -> bool {
-        let Some((shortest, _)) = self.idle.first() else { return false };
-        let interval = (*shortest / READINGS_PER_TTL).min(now.since(self.started) / READINGS_PER_TERM);
+        let Some((shortest_ms, _)) = self.idle.first() else { return false };
+        let shortest = Duration::from_millis(*shortest_ms);
+        let interval = (shortest / READINGS_PER_TTL).min(now.since(self.started) / READINGS_PER_TERM);
         self.last_reading.is_none_or(|last| now.since(last) >= interval.max(READING_INTERVAL_MIN))
     }
 

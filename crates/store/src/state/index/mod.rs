@@ -12,19 +12,15 @@
 pub mod build;
 pub mod cache;
 pub mod key_history;
+pub mod leased;
 mod run;
 pub mod tombstones;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    iter,
-    ops::Bound,
-};
+use std::{collections::BTreeMap, iter, ops::Bound};
 
-use bytes::Bytes;
 use quorate_types::{KeyRange, LeaseId, Revision};
 
-use self::{key_history::KeyHistory, tombstones::Tombstones};
+use self::{key_history::KeyHistory, leased::LeasedKeys, tombstones::Tombstones};
 use super::format::block::{RecordId, RecordMeta};
 
 /// The estimated overhead of a key in a tree, including unused room in the nodes and in its allocation.
@@ -124,56 +120,6 @@ impl HistorySlab {
     }
 }
 
-/// The keys that are currently attached to leases.
-#[derive(Default)]
-pub(crate) struct LeasedKeys {
-    by_lease: BTreeMap<LeaseId, BTreeSet<Box<[u8]>>>,
-    /// The estimated memory of these copies of the keys.
-    bytes: usize,
-}
-
-impl LeasedKeys {
-    /// Moves a key from one lease to another. Lease 0 means none.
-    pub fn move_key(&mut self, key: &[u8], from: LeaseId, to: LeaseId) {
-        if from == to {
-            return;
-        }
-        if let Some(keys) = self.by_lease.get_mut(&from) {
-            if keys.remove(key) {
-                self.bytes -= ENTRY_BYTES + key.len();
-            }
-            if keys.is_empty() {
-                self.by_lease.remove(&from);
-            }
-        }
-        if to != 0 && self.by_lease.entry(to).or_default().insert(key.into()) {
-            self.bytes += ENTRY_BYTES + key.len();
-        }
-    }
-
-    /// Iterates in order over a lease's keys, beginning at `from`.
-    pub fn keys_from(&self, lease: LeaseId, from: &[u8]) -> impl Iterator<Item = Bytes> {
-        let range = (Bound::Included(from), Bound::Unbounded);
-        let keys = self.by_lease.get(&lease).into_iter();
-        keys.flat_map(move |keys| keys.range::<[u8], _>(range)).map(|key| Bytes::copy_from_slice(key))
-    }
-
-    /// Iterates in order over a lease's keys that sort after `after`. Keys are never empty, so an empty
-    /// `after` selects them all.
-    pub fn keys_after(&self, lease: LeaseId, after: &[u8]) -> impl Iterator<Item = Bytes> {
-        self.keys_from(lease, after).skip_while(move |key| key == after)
-    }
-
-    /// Iterates over the leases that have keys, in order.
-    pub fn leases(&self) -> impl Iterator<Item = LeaseId> {
-        self.by_lease.keys().copied()
-    }
-
-    pub fn count(&self, lease: LeaseId) -> usize {
-        self.by_lease.get(&lease).map_or(0, BTreeSet::len)
-    }
-}
-
 /// All keys and their histories.
 ///
 /// Deleted keys remain until their deletion is compacted. They have their own tree, so that
@@ -210,11 +156,11 @@ impl Index {
 
     /// Returns an estimate of the memory that the index uses.
     pub fn bytes(&self) -> u64 {
-        (self.bytes + self.leased.bytes) as u64
+        (self.bytes + self.leased.bytes()) as u64
     }
 
     pub fn memory(&self) -> IndexUse {
-        let live = (self.live_bytes + self.leased.bytes) as u64;
+        let live = (self.live_bytes + self.leased.bytes()) as u64;
         IndexUse { live, history: self.bytes().saturating_sub(live) }
     }
 

@@ -134,17 +134,28 @@ pub(crate) struct Leases {
     skipped_ids: u64,
 }
 
+/// A lease in the table. With its id, it fits into an allocation of 64 bytes.
 #[derive(Clone)]
 struct Lease {
     ttl_ms: u64,
     granted_at: u64,
-    idle_since_ms: Option<u64>,
+    /// [`NOT_IDLE`], unless the log has marked the lease as idle.
+    idle_since_ms: u64,
     /// The id of the user who granted the lease, if that is known.
     owner: Option<u64>,
-    session: Option<Session>,
+    session: Option<Box<Session>>,
 }
 
+const _: () = assert!(size_of::<Lease>() <= 48);
+
+/// No lease clock reaches this reading.
+const NOT_IDLE: u64 = u64::MAX;
+
 impl Lease {
+    fn idle_since_ms(&self) -> Option<u64> {
+        Some(self.idle_since_ms).filter(|since_ms| *since_ms != NOT_IDLE)
+    }
+
     fn record(&self, lease: LeaseId) -> LeaseRecord {
         let Lease { ttl_ms, granted_at, .. } = *self;
         LeaseRecord { lease, ttl_ms, session: self.session.is_some(), granted_at }
@@ -212,7 +223,7 @@ impl Leases {
     pub fn times(&self) -> LeaseTimes {
         let time = |(id, lease): (&LeaseId, &Lease)| {
             let record = lease.record(*id);
-            LeaseTime { record, idle_since_ms: lease.idle_since_ms, is_restored: self.is_restored(&record) }
+            LeaseTime { record, idle_since_ms: lease.idle_since_ms(), is_restored: self.is_restored(&record) }
         };
         LeaseTimes { clock_ms: self.clock_ms, leases: self.by_id.iter().map(time).collect() }
     }
@@ -339,7 +350,7 @@ impl Leases {
     }
 
     fn session(&self, id: LeaseId) -> Option<&Session> {
-        self.by_id.get(&id)?.session.as_ref()
+        self.by_id.get(&id)?.session.as_deref()
     }
 
     /// Applies an operation. It has no effect if its lease does not exist.
@@ -348,11 +359,11 @@ impl Leases {
             LeaseOp::Grant(LeaseRecord { lease, ttl_ms, session, granted_at }) => {
                 self.end(*lease);
                 self.sessions += u64::from(*session);
-                let session = session.then(Session::default);
+                let session = session.then(Box::default);
                 let (ttl_ms, granted_at) = (*ttl_ms, *granted_at);
                 self.by_id.insert_mut(
                     *lease,
-                    Lease { ttl_ms, granted_at, idle_since_ms: None, owner: None, session },
+                    Lease { ttl_ms, granted_at, idle_since_ms: NOT_IDLE, owner: None, session },
                 );
             }
             LeaseOp::End { lease } => self.end(*lease),
@@ -370,8 +381,8 @@ impl Leases {
                 session.responses.insert_mut(*seq, response.clone());
             }),
             LeaseOp::Clock { now_ms } => self.clock_ms = self.clock_ms.max(*now_ms),
-            LeaseOp::Idle { lease, since_ms } => self.set_idle(*lease, Some(*since_ms)),
-            LeaseOp::Resume { lease } => self.set_idle(*lease, None),
+            LeaseOp::Idle { lease, since_ms } => self.set_idle(*lease, *since_ms),
+            LeaseOp::Resume { lease } => self.set_idle(*lease, NOT_IDLE),
             LeaseOp::Restored { index } => self.restored_at = *index,
             LeaseOp::SkipIds { total } => self.skipped_ids = *total,
             LeaseOp::Claims { key, claimants } => self.claims.set(key, claimants),
@@ -387,7 +398,7 @@ impl Leases {
         self.account(Some(owner), Holdings::default(), held);
     }
 
-    fn set_idle(&mut self, lease: LeaseId, since_ms: Option<u64>) {
+    fn set_idle(&mut self, lease: LeaseId, since_ms: u64) {
         if let Some(lease) = self.by_id.get_mut(&lease) {
             lease.idle_since_ms = since_ms;
         }
@@ -434,8 +445,8 @@ impl Leases {
             let session = *id;
             let mut ops = vec![LeaseOp::Grant(lease.record(session))];
             ops.extend(lease.owner.map(|owner| LeaseOp::Owner { lease: *id, owner }));
-            ops.extend(lease.idle_since_ms.map(|since_ms| LeaseOp::Idle { lease: *id, since_ms }));
-            if let Some(Session { acknowledged_below: below, responses, .. }) = &lease.session {
+            ops.extend(lease.idle_since_ms().map(|since_ms| LeaseOp::Idle { lease: *id, since_ms }));
+            if let Some(Session { acknowledged_below: below, responses, .. }) = lease.session.as_deref() {
                 if *below > 0 {
                     ops.push(LeaseOp::Acknowledge { session, below: *below });
                 }

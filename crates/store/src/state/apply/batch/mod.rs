@@ -20,7 +20,7 @@ use crate::state::{
         block::{Record, RecordMeta, RecordReader},
         head::Head,
     },
-    index::{Deleted, Index, LeasedKeys},
+    index::{Deleted, Index, leased::LeasedKeys},
     leases::{Leases, op::LeaseOp},
     times::RevisionTimes,
 };
