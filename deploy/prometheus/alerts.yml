@@ -65,7 +65,7 @@ groups:
           summary: "{{ $labels.instance }} keeps refusing {{ $labels.kind }}s because of its load"
           runbook: docs/runbook.md#clients-are-refused
       - alert: QuorateLimitNearlyReached
-        expr: quorate_saturation_ratio{resource=~".*_connections|.*_queue|(client|peer|watch)_memory|leases|sessions|watches"} > 0.9
+        expr: quorate_saturation_ratio{resource=~".*_connections|.*_queue|(client|peer|lease|watch)_memory|leases|sessions|watches"} > 0.9
         for: 5m
         labels: { severity: warning }
         annotations:

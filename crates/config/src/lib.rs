@@ -244,6 +244,8 @@ pub struct Config {
     /// The remaining memory is for caches, requests, and a second index while the state is rewritten or a snapshot is
     /// installed. The memory is the machine's, or the control group's `memory.max` or `memory.high` if that is less.
     ///
+    /// The budgets for leases, sessions, users and stored responses follow this limit (docs/sizing.md, "Budgets").
+    ///
     /// Deleted keys count until they are compacted. While the history is too young for that, the index may grow to a
     /// quarter above the limit, where puts fail with [`Error::Overloaded`]. A new member gets no vote while the keys
     /// exceed its own limit.

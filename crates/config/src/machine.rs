@@ -12,6 +12,9 @@ const OVERHEAD_BYTES: u64 = 100 << 20;
 /// The limit on the index where the overhead leaves next to nothing. Single requests would overshoot a smaller one.
 const INDEX_BYTES_MIN: u64 = 8 << 20;
 
+/// The smallest budget for stored responses. It holds the largest response.
+const RESPONSES_BYTES_MIN: u64 = 4 << 20;
+
 /// The memory that this process may use. A machine that does not say is assumed to have 4 GiB.
 pub fn memory() -> u64 {
     static BYTES: LazyLock<u64> = LazyLock::new(|| quorate_platform::usable_memory().unwrap_or(4 << 30));
@@ -28,6 +31,36 @@ pub fn free_memory() -> u64 {
 /// by a quarter, and for a second index while the state is rewritten or a snapshot is installed.
 pub fn index_bytes_max(memory: u64) -> u64 {
     (memory.saturating_sub(OVERHEAD_BYTES) / 4).max(INDEX_BYTES_MIN.min(memory / 4))
+}
+
+/// The budgets for the replicated state that is not in the index, in bytes.
+///
+/// They follow the limit on the index, because that follows the memory, and every member knows it for the smallest voter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StateBudgets {
+    /// For leases, sessions, claims, users and roles. Keys that fit into three quarters of the index can each have a lease.
+    pub table: u64,
+    /// For sessions beyond a full table, because a client needs one to delete a key or to release a lock.
+    pub session_reserve: u64,
+    /// For the responses that sessions store.
+    pub responses: u64,
+}
+
+impl StateBudgets {
+    /// Returns the budgets of a member with this limit on its index.
+    pub fn beside_index(index_bytes_max: u64) -> StateBudgets {
+        let index = index_bytes_max.max(INDEX_BYTES_MIN);
+        StateBudgets {
+            table: index.saturating_add(index / 4),
+            session_reserve: index / 8,
+            responses: (index / 4).max(RESPONSES_BYTES_MIN),
+        }
+    }
+}
+
+/// Returns the memory for a member's watches. Their unsent events may take up to three quarters as much again.
+pub fn watch_bytes_max(limits: &Limits, memory: u64) -> usize {
+    (client_bytes_max(limits, memory) / 4).max(memory as usize / 16)
 }
 
 /// Returns the memory budget for all client calls. Its default is modest, for a member inside another program.

@@ -10,6 +10,7 @@ use std::{
 
 use quorate_audit::AuditLog;
 use quorate_common::env::Env;
+use quorate_config::machine;
 use quorate_raft::{
     health::{Health, Stopwatch},
     log_store::LogStore,
@@ -26,7 +27,7 @@ use quorate_raft::{
 use quorate_store::state::{Command, Committed, Compactor, Outcome, StateReader, View};
 use quorate_telemetry::stages::{Stage, Stages};
 use quorate_types::{Error, mutant::Mutant};
-use quorate_watch::Hub;
+use quorate_watch::{Bounds, Hub};
 use tokio::{sync::Notify, time::Instant};
 
 use crate::{
@@ -91,10 +92,11 @@ impl Handles {
 
         machine.set_cache_bytes(config.value_cache_bytes);
         let (state, compactor) = (machine.reader(), machine.compactor());
+        let watch_bytes = machine::watch_bytes_max(&config.limits, machine::memory());
         let publisher = Publisher {
             env: base.env.clone(),
             stages: base.stages.clone(),
-            watches: Hub::new(state.clone(), config.limits.watches_max),
+            watches: Hub::new(state.clone(), Bounds::new(config.limits.watches_max, watch_bytes)),
             deadlines: Arc::default(),
             positions: Arc::default(),
             contention: Arc::default(),

@@ -6,7 +6,6 @@ use quorate_raft::{read_lease::ReadLeases, traffic::PeerTraffic};
 use quorate_telemetry::{measures::Measures, trace::Tracer};
 use quorate_transport::Connections;
 use quorate_types::NodeId;
-use quorate_watch::WATCHES_BYTES_MAX;
 
 use super::{Node, QueueLoad};
 
@@ -39,15 +38,17 @@ impl Node {
         let share = |used: usize, max: usize| used as f64 / max.max(1) as f64;
         let [reads, writes] = self.load().map(|load| share(load.in_progress, load.limit));
         let queues = self.queues().into_iter().map(|queue| (queue.name, share(queue.used, queue.max)));
+        let sessions_max = limits.sessions_max.min(node.writes.sessions_that_fit());
         let others = [
             ("reads", reads),
             ("writes", writes),
             ("log_queue", share(node.log.queued_bytes(), quorate_store::log::QUEUE_BYTES_MAX)),
             ("index_memory", self.index_bytes() as f64 / node.base.config.index_bytes_max as f64),
             ("leases", share(node.state.lease_count(), limits.leases_max)),
-            ("watches", share(node.watches.count(), limits.watches_max)),
-            ("watch_memory", share(node.watches.buffered_bytes(), WATCHES_BYTES_MAX)),
-            ("sessions", share(node.state.session_count() as usize, limits.sessions_max)),
+            ("lease_memory", node.state.table_use().total() as f64 / node.writes.budgets().table as f64),
+            ("watches", share(node.watches.count(), node.watches.bounds().watches)),
+            ("watch_memory", share(node.watches.buffered_bytes(), node.watches.bounds().event_bytes)),
+            ("sessions", share(node.state.session_count() as usize, sessions_max)),
             ("state_queue", node.state.buffer_fill()),
             ("span_queue", node.base.tracer.queue_fill()),
         ];

@@ -126,7 +126,10 @@ impl Node {
             });
         let mut refusals: Vec<_> = state.alarms().into_iter().map(|(alarm, _)| Error::Alarm(alarm)).collect();
         refusals.dedup();
-        refusals.into_iter().chain(self.inner.writes.check_index().err()).chain(reached).collect()
+        refusals.extend(self.inner.writes.check_index().err());
+        refusals.extend(self.inner.writes.check_table().err());
+        refusals.extend(reached);
+        refusals
     }
 
     /// This member's role, position and disk usage.

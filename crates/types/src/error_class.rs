@@ -38,7 +38,7 @@ enum Class {
 impl Error {
     fn class(&self) -> Class {
         match self {
-            Error::TooLarge { .. } if self.limit() == Some(Limit::IndexBytes) => Class::Blocked,
+            Error::TooLarge { .. } if self.limit().is_some_and(Limit::is_on_stored_data) => Class::Blocked,
             Error::Invalid(_)
             | Error::Refused { .. }
             | Error::Start(_)

@@ -97,12 +97,19 @@ limits! {
     RequestIdField = "request_id",
     /// The bytes that a command reads from standard input.
     StandardInputBytes = "standard input",
+    /// The memory that leases, sessions, the claims of lock calls, users and roles take together.
+    LeaseBytes = "the memory for leases",
 }
 
 impl Limit {
     /// The limit with this name. `None` if only a newer version has it.
     pub fn named(name: &str) -> Option<Limit> {
         Limit::ALL.iter().copied().find(|limit| limit.name() == name)
+    }
+
+    /// Whether the limit is on what the cluster stores. The same request can then succeed once there is room.
+    pub const fn is_on_stored_data(self) -> bool {
+        matches!(self, Limit::IndexBytes | Limit::LeaseBytes)
     }
 
     /// Says that `actual` exceeds `max`, with the unit. `None` if the limit's name says it all.
@@ -117,6 +124,9 @@ impl Limit {
                 format!(
                     "the stored keys take {actual} bytes of memory with their history (delete keys and compact, or lower history_kept)"
                 )
+            }
+            Limit::LeaseBytes => {
+                format!("leases, locks and users take {actual} bytes (revoke leases, or add memory)")
             }
             Limit::KeysVisited => format!("the write visits at least {actual} keys"),
             Limit::KeysDeleted => format!("the write deletes at least {actual} keys and must be split up"),

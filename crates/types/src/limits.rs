@@ -80,16 +80,17 @@ pub struct Limits {
     #[serde(with = "humantime_serde")]
     pub lease_ttl_max: Duration,
     /// The maximum number of leases in the cluster, including sessions. Above it, grants fail with
-    /// [`Error::Overloaded`](crate::Error::Overloaded). Default: 1,000,000.
+    /// [`Error::Overloaded`](crate::Error::Overloaded). A small member may reach
+    /// [`Limit::LeaseBytes`](crate::Limit::LeaseBytes) first. Default: 1,000,000.
     pub leases_max: usize,
     /// The maximum number of sessions in the cluster. Above it, grants fail with
-    /// [`Error::Overloaded`](crate::Error::Overloaded). Default: 20,000.
+    /// [`Error::Overloaded`](crate::Error::Overloaded). A member that is short of memory allows fewer. Default: 20,000.
     pub sessions_max: usize,
     /// The maximum number of watches on one stream. Above it, new watches are cancelled. Default:
     /// 100,000.
     pub watches_per_stream_max: usize,
-    /// The maximum number of watches on one member. Above it, new watches are cancelled. Default:
-    /// 100,000.
+    /// The maximum number of watches on one member. Above it, new watches are cancelled. A member also allows only
+    /// one per 32 KiB of its memory, or one per 8 KiB of `client_bytes_max` if that is more. Default: 100,000.
     pub watches_max: usize,
     /// The maximum number of permits per lock. Default: 100,000.
     pub lock_permits_max: u32,

@@ -8,11 +8,11 @@ use std::sync::{
 
 use parking_lot::Mutex;
 
-use super::{HISTORY_BYTES, WATCHES_BYTES_MAX, overdraft::Overdraft};
+use super::{Bounds, HISTORY_BYTES, overdraft::Overdraft};
 
 /// The bytes held by all watches of a member.
-#[derive(Default)]
 pub struct Budget {
+    bytes_max: usize,
     /// The sum of all charges. It excludes the overdraft.
     bytes: AtomicUsize,
     /// The events that did not fit in the budget. No other lock is taken while this one is held.
@@ -20,9 +20,17 @@ pub struct Budget {
 }
 
 impl Budget {
+    pub fn new(bounds: &Bounds) -> Budget {
+        Budget {
+            bytes_max: bounds.event_bytes,
+            bytes: AtomicUsize::new(0),
+            overdraft: Mutex::new(Overdraft::new(bounds.overdraft_bytes())),
+        }
+    }
+
     /// Returns whether another `bytes` bytes fit in the budget.
     pub fn has_room(&self, bytes: usize) -> bool {
-        self.bytes.load(Ordering::Relaxed) + bytes <= WATCHES_BYTES_MAX
+        self.bytes.load(Ordering::Relaxed) + bytes <= self.bytes_max
     }
 
     /// Returns how many bytes a watch may collect in one catch-up step. If the budget is exhausted, the

@@ -14,8 +14,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_common::env::blocking;
 use quorate_store::state::{
-    Corruption, Event, EventFilter, HistoryBounds, HistoryPage, HistoryPart, HistoryQuery, ReadError,
-    StateReader,
+    Corruption, Event, EventFilter, HistoryBounds, HistoryPart, HistoryQuery, ReadError, StateReader,
 };
 use quorate_types::{Error, KeyRange, Revision, Watch, mutant::Mutant};
 use tokio::{
@@ -25,14 +24,15 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    FAN_OUT_STEPS_MAX, HISTORY_BYTES, HISTORY_READS_MAX, LONG_KEYS_BYTES_MAX, PART_BYTES, PREV_KV_READS_MAX,
+    Bounds, FAN_OUT_STEPS_MAX, HISTORY_BYTES, HISTORY_READS_MAX, PART_BYTES, PREV_KV_READS_MAX,
     PROGRESS_INTERVAL_MIN, RETRY_AFTER, RING_COMMITS, SHORT_KEYS_BYTES, WHOLE_REVISION_BYTES_MAX,
     budget::Budget,
+    chunk::Chunk,
     index::Index,
     ring::{Commit, Recent, Ring},
     sieve::Sieve,
     slots::Slots,
-    subscription::{Found, Group, Span, Subscription, SyncState, copy_event},
+    subscription::{Found, Group, Subscription, SyncState, copy_event},
     watcher::Watcher,
 };
 
@@ -45,6 +45,7 @@ pub struct Hub {
 /// The state shared by the apply path, the dispatcher and the watches.
 pub struct Shared {
     pub state: StateReader,
+    bounds: Bounds,
     /// The most recent commits. Locked only to push a commit or to copy a few references.
     ring: Mutex<Ring>,
     /// Notified when the ring changes.
@@ -56,7 +57,7 @@ pub struct Shared {
     /// Set when the hub is closed, with the reason.
     closed: SetOnce<Error>,
     slots: Arc<Slots>,
-    /// One permit per byte of [`LONG_KEYS_BYTES_MAX`].
+    /// One permit per byte of the memory for long keys.
     key_permits: Arc<Semaphore>,
     next_id: AtomicU64,
     pub budget: Arc<Budget>,
@@ -78,21 +79,21 @@ struct Synced {
 }
 
 impl Hub {
-    /// Creates a hub at the state's current revision, for at most `watches_max` concurrent watches.
-    /// Every later commit must be published here.
-    pub fn new(state: StateReader, watches_max: usize) -> Hub {
+    /// Creates a hub at the state's current revision. Every later commit must be published here.
+    pub fn new(state: StateReader, bounds: Bounds) -> Hub {
         let revision = state.view().revision;
         let shared = Shared {
             state,
+            bounds,
             ring: Mutex::new(Ring::new(revision + 1)),
             published: Notify::new(),
             synced: Mutex::new(Synced { next: revision + 1, sifted: None, index: Index::default() }),
             dispatched: AtomicU64::new(revision),
             closed: SetOnce::new(),
-            slots: Arc::new(Slots::new(watches_max)),
-            key_permits: Arc::new(Semaphore::new(LONG_KEYS_BYTES_MAX)),
+            slots: Arc::new(Slots::new(&bounds)),
+            key_permits: Arc::new(Semaphore::new(bounds.long_keys_bytes)),
             next_id: AtomicU64::new(1),
-            budget: Arc::default(),
+            budget: Arc::new(Budget::new(&bounds)),
             history_permits: Arc::new(Semaphore::new(HISTORY_READS_MAX)),
             prev_kv_permits: Arc::new(Semaphore::new(PREV_KV_READS_MAX)),
         };
@@ -169,7 +170,7 @@ impl Hub {
 
         self.shared.key_permits.clone().try_acquire_many_owned(excess).map_err(|_| Error::Overloaded {
             what: "the memory for long watch keys".to_owned(),
-            limit: LONG_KEYS_BYTES_MAX as u64,
+            limit: self.shared.bounds.long_keys_bytes as u64,
             retry_after: RETRY_AFTER,
         })
     }
@@ -206,6 +207,11 @@ impl Hub {
     #[cfg(test)]
     pub(super) fn budget(&self) -> &Arc<Budget> {
         &self.shared.budget
+    }
+
+    /// The limits on all watches together.
+    pub fn bounds(&self) -> &Bounds {
+        &self.shared.bounds
     }
 
     /// The number of open watches.
@@ -276,38 +282,15 @@ impl Shared {
         self.ring.lock().since(from, RING_COMMITS)
     }
 
-    /// Reads a chunk of history for a watch that is catching up, as soon as a permit is free. The chunk begins
-    /// at position `from_sub` of revision `from`, and has at most `bytes_max` of any revision.
-    pub async fn history(
-        &self,
-        subscription: Arc<Subscription>,
-        from: Revision,
-        from_sub: u32,
-        bytes_max: usize,
-    ) -> Result<Found, ReadError> {
-        let state = self.state.clone();
-        let budget = self.budget.clone();
-        let read = move || {
-            let bounds =
-                HistoryBounds { scan_bytes_max: HISTORY_BYTES, event_bytes_max: budget.catch_up_bytes() };
-            let Watch { keys, no_put, no_delete, .. } = &subscription.watch;
-            let filter = &EventFilter { keys: keys.clone(), no_put: *no_put, no_delete: *no_delete };
-            let query = HistoryQuery { from, from_sub, bounds, revision_bytes_max: bytes_max, filter };
-            let HistoryPart { page: HistoryPage { events, next, .. }, next_sub } =
-                state.history_part(&query)?;
+    /// Returns the size of the parts in which a watch should read a large revision now.
+    pub fn part_bytes(&self) -> usize {
+        self.bounds.part_bytes(self.slots.count())
+    }
 
-            // The first and the last group may hold only a part of their revision.
-            let mut found = subscription.find([&Commit::new(next, events)], from);
-            for group in &mut found.groups {
-                let from_sub = if group.revision == from { from_sub } else { 0 };
-                let next_sub = if group.revision == next { next_sub } else { 0 };
-                if from_sub > 0 || next_sub > 0 {
-                    group.span = Span { from_sub, next_sub, bytes_max };
-                }
-            }
-            Ok(found)
-        };
-
+    /// Reads a chunk of history for a watch that is catching up, as soon as a permit is free.
+    pub async fn history(&self, subscription: Arc<Subscription>, chunk: Chunk) -> Result<Found, ReadError> {
+        let (state, budget) = (self.state.clone(), self.budget.clone());
+        let read = move || chunk.read(&state, &subscription, budget.catch_up_bytes());
         read_with_permit(self.history_permits.clone(), read).await
     }
 

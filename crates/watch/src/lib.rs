@@ -26,8 +26,9 @@
 //!   same keys share that work, so many of them can resume at once after a restart.
 //! - A watcher only runs while its reader polls it. It must not hold anything that others wait for,
 //!   so history is read in a separate task, which releases its permit even if the reader is gone.
-//! - All events that wait for a reader count against one budget. Those that do not fit may be
-//!   discarded, even if they are partly sent. The watcher reads them again when it is polled.
+//! - All events that wait for a reader count against one budget, which follows the member's memory
+//!   ([`Bounds`]). Those that do not fit may be discarded, even if they are partly sent. The watcher reads
+//!   them again when it is polled.
 //!
 //! *Invariant.* A watch always knows the first revision it has not received (`next`). It becomes synced only
 //! if the dispatcher has not passed `next`, which is checked under the same lock that the dispatcher holds
@@ -44,7 +45,9 @@
 //! response headers, and `quorate-api` handles gRPC.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
+mod bounds;
 mod budget;
+mod chunk;
 mod hub;
 mod index;
 mod overdraft;
@@ -59,6 +62,7 @@ mod watcher;
 use std::time::Duration;
 
 pub use self::{
+    bounds::Bounds,
     hub::Hub,
     subscription::ProgressRequest,
     watcher::{Output, Watcher, wire_bytes},
@@ -81,31 +85,17 @@ const IDLE_QUEUE_SLOTS: usize = 4;
 /// Maximum size of an inbox. An empty inbox accepts one revision of any size.
 const INBOX_BYTES_MAX: usize = 256 << 10;
 
-/// Maximum bytes buffered by all of a member's watches, in inboxes and catch-up results. Above this limit a
-/// subscription with a non-empty inbox becomes unsynced when it is offered more, and an unsynced watch reads
-/// one revision at a time. This keeps many watches with stalled readers from exhausting memory.
-pub const WATCHES_BYTES_MAX: usize = 64 << 20;
-
-/// Only connections with fewer open watches than this may use the last quarter of `limits.watches_max`.
+/// Only connections with fewer open watches than this may use the last quarter of the limit on watches.
 const RESERVE_WATCHES: usize = 16;
 
-/// The bytes that each watch may use for its start and end keys without counting against
-/// [`LONG_KEYS_BYTES_MAX`]. This allowance keeps watches with long keys from locking out ordinary ones. The
-/// sum of all allowances is bounded, because `limits.watches_max` limits the number of watches.
+/// The bytes that each watch may use for its start and end keys without counting against the memory for long keys.
+/// This allowance keeps watches with long keys from locking out ordinary ones.
 const SHORT_KEYS_BYTES: usize = 512;
-
-/// Maximum total size of all watches' keys, not counting the first [`SHORT_KEYS_BYTES`] of each watch. A
-/// watch that would exceed this total is refused.
-const LONG_KEYS_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of steps (hashes, comparisons and matches) spent on looking up one revision's events in the
 /// index. Beyond this limit, the dispatcher sorts the events and searches them for each subscription's range,
 /// under a similar limit. Subscriptions that it cannot serve within that second limit become unsynced.
 const FAN_OUT_STEPS_MAX: usize = 1 << 17;
-
-/// Maximum bytes held beyond [`WATCHES_BYTES_MAX`], unless a single revision is larger. At the limit
-/// the oldest of these events are discarded, and their watches read them again.
-const OVERDRAFT_BYTES_MAX: usize = 32 << 20;
 
 /// The number of bytes of history in one read. This bounds the memory of a watch that is catching up, and how
 /// long the read blocks compaction.
@@ -122,7 +112,7 @@ const HISTORY_READS_MAX: usize = 2;
 /// bounds the memory of reads in progress, which count against the budget only once they have finished.
 const PREV_KV_READS_MAX: usize = 2;
 
-/// Approximate size of one part of a revision, previous pairs included. Previous pairs are read
+/// Approximate size of the largest part of a revision, previous pairs included. Previous pairs are read
 /// part by part, because a single deletion may have removed more values than fit into memory. An
 /// event is never split.
 const PART_BYTES: usize = 1 << 20;

@@ -7,23 +7,25 @@
 
 use std::collections::BTreeMap;
 
-use super::OVERDRAFT_BYTES_MAX;
-
 /// The latest events that exceeded the budget.
-#[derive(Default)]
 pub struct Overdraft {
     /// The events and their sizes by id, oldest first.
     entries: BTreeMap<u64, (Box<dyn Send>, usize)>,
     last_id: u64,
     bytes: usize,
+    bytes_max: usize,
 }
 
 impl Overdraft {
+    pub fn new(bytes_max: usize) -> Overdraft {
+        Overdraft { entries: BTreeMap::new(), last_id: 0, bytes: 0, bytes_max }
+    }
+
     /// Adds an entry of any size and returns its id. Discards the oldest entries to make room.
     pub fn push(&mut self, events: Box<dyn Send>, bytes: usize) -> u64 {
         // Make room first, so that the new entry is never the one that is discarded.
         self.bytes += bytes;
-        while self.bytes > OVERDRAFT_BYTES_MAX {
+        while self.bytes > self.bytes_max {
             let Some((_, (_, freed))) = self.entries.pop_first() else { break };
             self.bytes -= freed;
         }

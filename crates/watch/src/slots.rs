@@ -7,11 +7,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use parking_lot::Mutex;
 use quorate_types::Error;
 
-use super::{RESERVE_WATCHES, RETRY_AFTER};
+use super::{Bounds, RESERVE_WATCHES, RETRY_AFTER};
 
 /// Counts the open watches of one member.
 pub struct Slots {
     max: usize,
+    limit_name: &'static str,
     taken: Mutex<Taken>,
 }
 
@@ -29,8 +30,8 @@ pub struct Slot {
 }
 
 impl Slots {
-    pub fn new(max: usize) -> Slots {
-        Slots { max, taken: Mutex::default() }
+    pub fn new(bounds: &Bounds) -> Slots {
+        Slots { max: bounds.watches, limit_name: bounds.watches_limit, taken: Mutex::default() }
     }
 
     /// The number of open watches.
@@ -49,7 +50,7 @@ impl Slots {
         let uses_reserve = connection.is_none() || own < RESERVE_WATCHES;
         let limit = if uses_reserve { self.max } else { self.max - self.max / 4 };
         if taken.total >= limit {
-            let what = "limits.watches_max".to_owned();
+            let what = self.limit_name.to_owned();
             return Err(Error::Overloaded { what, limit: limit as u64, retry_after: RETRY_AFTER });
         }
 

@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn an_inbox_shrinks_as_it_is_drained() {
-        let budget = Arc::<Budget>::default();
+        let budget = Arc::new(Budget::new(&crate::Bounds::new(1, 1 << 20)));
         let events = Arc::new(budget.hold::<Event>(Vec::new().into(), 0));
         let group = Group { revision: 1, events, count: 0, bytes: 0, span: Span::WHOLE, _charge: None };
         let subscription = Subscription::new(1, Watch::new(KeyRange::all()), 1, budget);

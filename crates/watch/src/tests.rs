@@ -16,7 +16,10 @@ use quorate_store::{
 };
 use quorate_types::{Delete, Error, KeyRange, LogId, Op, Put, Revision, Txn, Watch, WatchEvent};
 
-use super::*;
+use super::{
+    bounds::{EVENT_BYTES_MAX, LONG_KEYS_BYTES_MAX},
+    *,
+};
 
 /// A state machine with its hub. The dispatcher runs only after [`Store::dispatching`].
 struct Store {
@@ -25,6 +28,13 @@ struct Store {
     index: u64,
 }
 
+/// Returns the bounds of a member with much memory.
+fn ample(watches_max: usize) -> Bounds {
+    Bounds::new(watches_max, 1 << 30)
+}
+
+const OVERDRAFT_BYTES_MAX: usize = EVENT_BYTES_MAX / 2;
+
 impl Store {
     fn new() -> Store {
         Store::with_watches(1000)
@@ -32,7 +42,7 @@ impl Store {
 
     fn with_watches(watches_max: usize) -> Store {
         let machine = StateMachine::open(Arc::new(MemoryEngine::default())).expect("an empty engine opens");
-        let hub = Hub::new(machine.reader(), watches_max);
+        let hub = Hub::new(machine.reader(), ample(watches_max));
         Store { machine, hub, index: 0 }
     }
 
@@ -323,7 +333,7 @@ async fn unread_watches_use_bounded_memory_and_an_active_reader_misses_nothing()
     let value = "v".repeat(32 << 10);
     let last = (0..20).map(|_| store.put("a", &value)).last();
     store.flood();
-    let watches = WATCHES_BYTES_MAX / HISTORY_BYTES + 20;
+    let watches = EVENT_BYTES_MAX / HISTORY_BYTES + 20;
     let mut unread = Vec::new();
     for _ in 0..watches {
         let mut watcher = store.watch(from(KeyRange::key("a"), 2));
@@ -332,10 +342,7 @@ async fn unread_watches_use_bounded_memory_and_an_active_reader_misses_nothing()
         unread.push(watcher);
     }
     let held = store.hub.buffered_bytes();
-    assert!(
-        (WATCHES_BYTES_MAX / 2..WATCHES_BYTES_MAX + HISTORY_BYTES).contains(&held),
-        "{held} bytes are held"
-    );
+    assert!((EVENT_BYTES_MAX / 2..EVENT_BYTES_MAX + HISTORY_BYTES).contains(&held), "{held} bytes are held");
     let mut read = unread.pop().expect("an unread watch");
     for revision in 3..=last.expect("at least one put") {
         assert!(output(&mut read).await.starts_with(&format!("{revision}: ")));
@@ -548,7 +555,7 @@ async fn unread_watches_do_not_each_hold_a_large_revision_from_history() {
     store.put("a", &"v".repeat(1 << 20));
     store.flood();
     tokio::time::sleep(Duration::from_millis(1)).await;
-    let bytes_max = WATCHES_BYTES_MAX + OVERDRAFT_BYTES_MAX;
+    let bytes_max = EVENT_BYTES_MAX + OVERDRAFT_BYTES_MAX;
     let mut watchers: Vec<_> =
         (0..(bytes_max >> 20) + 10).map(|_| store.watch(from(KeyRange::key("a"), 2))).collect();
     let mut unread = Vec::new();
@@ -585,7 +592,7 @@ fn discard_overdraft(store: &Store) {
 #[tokio::test(start_paused = true)]
 async fn empty_inboxes_do_not_each_hold_a_large_revision() {
     let mut store = Store::new().dispatching();
-    let _full = store.hub.budget().charge(WATCHES_BYTES_MAX);
+    let _full = store.hub.budget().charge(EVENT_BYTES_MAX);
     let value = "v".repeat(1 << 20);
     let mut unread = Vec::new();
     for n in 0..(OVERDRAFT_BYTES_MAX >> 20) + 4 {
@@ -593,25 +600,25 @@ async fn empty_inboxes_do_not_each_hold_a_large_revision() {
         unread.push((watcher, n, store.put(&n.to_string(), &value)));
     }
     tokio::time::sleep(Duration::from_millis(1)).await;
-    assert!(store.hub.buffered_bytes() <= WATCHES_BYTES_MAX + OVERDRAFT_BYTES_MAX);
+    assert!(store.hub.buffered_bytes() <= EVENT_BYTES_MAX + OVERDRAFT_BYTES_MAX);
     for (mut watcher, n, revision) in unread {
         assert!(output(&mut watcher).await.starts_with(&format!("{revision}: {n}=v")));
         assert_eq!(output(&mut watcher).await, "nothing");
     }
-    assert_eq!(store.hub.buffered_bytes(), WATCHES_BYTES_MAX);
+    assert_eq!(store.hub.buffered_bytes(), EVENT_BYTES_MAX);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_discarded_half_sent_revision_continues_where_it_stopped() {
     let mut store = Store::new().dispatching();
-    let _full = store.hub.budget().charge(WATCHES_BYTES_MAX);
+    let _full = store.hub.budget().charge(EVENT_BYTES_MAX);
     let mut watcher = synced(&store, Watch::new(KeyRange::prefix("k"))).await;
     let value = "v".repeat(PART_BYTES);
     let then_ops = ["k3", "k1", "k2"].map(|key| Op::Put(put_op(key, &value))).to_vec();
     store.commit(vec![Operation::Txn(Txn { then_ops, ..Txn::default() })]);
     assert!(output(&mut watcher).await.starts_with("2: k3="));
     discard_overdraft(&store);
-    assert!(store.hub.buffered_bytes() < WATCHES_BYTES_MAX + PART_BYTES);
+    assert!(store.hub.buffered_bytes() < EVENT_BYTES_MAX + PART_BYTES);
     assert!(output(&mut watcher).await.starts_with("2: k1="), "from the ring");
     discard_overdraft(&store);
     store.flood();
@@ -622,15 +629,15 @@ async fn a_discarded_half_sent_revision_continues_where_it_stopped() {
 #[tokio::test(start_paused = true)]
 async fn pending_previous_pairs_are_counted_and_can_be_discarded() {
     let mut store = Store::new().dispatching();
-    let _full = store.hub.budget().charge(WATCHES_BYTES_MAX);
+    let _full = store.hub.budget().charge(EVENT_BYTES_MAX);
     let mut watcher = watch_of_large_deletion(&mut store).await;
     tokio::time::sleep(Duration::from_millis(1)).await;
     let mut next = Box::pin(output(&mut watcher));
     assert!(futures::poll!(&mut next).is_pending());
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert!(store.hub.buffered_bytes() > WATCHES_BYTES_MAX + PART_BYTES);
+    assert!(store.hub.buffered_bytes() > EVENT_BYTES_MAX + PART_BYTES);
     discard_overdraft(&store);
-    assert_eq!(store.hub.buffered_bytes(), WATCHES_BYTES_MAX);
+    assert_eq!(store.hub.buffered_bytes(), EVENT_BYTES_MAX);
     assert!(next.await.starts_with("32: -large/00 was v"));
 }
 
@@ -687,7 +694,7 @@ impl Engine for SlowEngine {
 async fn a_slow_read_of_one_previous_pair_runs_on_a_blocking_thread() {
     let engine = Arc::new(SlowEngine::default());
     let machine = StateMachine::open(engine).expect("an empty engine opens");
-    let mut store = Store { hub: Hub::new(machine.reader(), 1), machine, index: 0 }.dispatching();
+    let mut store = Store { hub: Hub::new(machine.reader(), ample(1)), machine, index: 0 }.dispatching();
     store.put("a", "1");
     let mut watcher = synced(&store, Watch { prev_kv: true, ..Watch::new(KeyRange::key("a")) }).await;
     store.put("a", "2");
@@ -705,12 +712,12 @@ const BUSY_BLOCKS: usize = 2000;
 async fn blocks_read_to_resume(watch: Watch, count: usize) -> usize {
     let engine = Arc::new(SlowEngine::default());
     let machine = StateMachine::open(engine.clone()).expect("an empty engine opens");
-    let mut store = Store { hub: Hub::new(machine.reader(), count), machine, index: 0 };
+    let mut store = Store { hub: Hub::new(machine.reader(), ample(count)), machine, index: 0 };
 
     let seen = store.commit((0..20_000).map(|number| put(&format!("quiet/{number}"), "")).collect());
     store.commit((0..BUSY_BLOCKS).map(|_| put("busy", &"x".repeat(4000))).collect());
     let changed = store.commit(vec![Operation::Delete(delete("quiet/7"))]);
-    store.hub = Hub::new(store.machine.reader(), count);
+    store.hub = Hub::new(store.machine.reader(), ample(count));
 
     engine.blocks_read.store(0, Ordering::Relaxed);
     let resume = async |_| {
@@ -772,4 +779,32 @@ async fn a_revision_that_is_too_large_for_memory_is_read_in_parts() {
     let (keys, parts) = keys_in_parts(&mut all).await;
     assert!(keys == names && parts >= 7, "{} keys in {parts} parts", keys.len());
     assert!(output(&mut all).await.starts_with("progress 90"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_watches_of_a_large_revision_each_hold_a_small_part_of_it() {
+    let machine = StateMachine::open(Arc::new(MemoryEngine::default())).expect("an empty engine opens");
+    let bounds = Bounds::new(1000, 16 << 20);
+    let mut store = Store { hub: Hub::new(machine.reader(), bounds), machine, index: 0 };
+    store.commit((0..3000).map(|number| put(&format!("k{number:02000}"), "")).collect());
+    let deletion =
+        store.commit(vec![Operation::Delete(Delete { keys: KeyRange::prefix("k"), prev_kv: false })]);
+
+    // Such a revision must not be split, although it is larger than a part.
+    let then_ops = ["k1", "k2"].map(|key| Op::Put(put_op(key, &"v".repeat(1 << 20)))).to_vec();
+    store.commit(vec![Operation::Txn(Txn { then_ops, ..Txn::default() })]);
+
+    let mut watchers: Vec<_> = (0..50).map(|_| store.watch(from(KeyRange::prefix("k"), deletion))).collect();
+    let mut first_bytes = 0;
+    for watcher in &mut watchers {
+        watcher.split_only_above(bounds.preferred_revision_bytes());
+        output(watcher).await;
+        let Ok(Output::Events { events, more: true, .. }) = watcher.next().await else { panic!("no part") };
+        first_bytes += events.iter().map(wire_bytes).sum::<usize>();
+    }
+    assert!(first_bytes <= bounds.event_bytes, "{first_bytes}");
+
+    while let Ok(Output::Events { more: true, .. }) = watchers[0].next().await {}
+    let Ok(Output::Events { events, more, .. }) = watchers[0].next().await else { panic!("no events") };
+    assert_eq!((events.len(), more), (2, false));
 }

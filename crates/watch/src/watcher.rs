@@ -11,7 +11,8 @@ use tokio::{
 };
 
 use super::{
-    INLINE_READS_MAX, PAIR_BYTES, PART_BYTES, WHOLE_REVISION_BYTES_MAX,
+    INLINE_READS_MAX, PAIR_BYTES, PART_BYTES,
+    chunk::Chunk,
     hub::{Shared, read_with_permit},
     ring::Recent,
     slots::Slot,
@@ -169,8 +170,13 @@ impl Watcher {
         let Some(sending) = &mut self.sending else { return Ok(None) };
 
         let prev_kv = self.subscription.watch.prev_kv;
-        let is_split = sending.sent > 0 || sending.group.span != Span::WHOLE;
-        let part_bytes = if is_split { self.part_bytes.min(PART_BYTES) } else { self.part_bytes };
+        let part_bytes = if sending.group.span != Span::WHOLE {
+            sending.group.span.bytes_max
+        } else if sending.sent > 0 {
+            PART_BYTES
+        } else {
+            self.part_bytes
+        };
         let Some(mut events) = sending.next_part(&self.hub, prev_kv, part_bytes).await? else {
             sending.restore(&self.hub, &self.subscription).await?;
             return Ok(None);
@@ -275,7 +281,8 @@ impl Watcher {
 
         // The rest of a large revision is only in the history.
         if self.next_sub > 0 {
-            let found = self.hub.history(self.subscription.clone(), next, self.next_sub, PART_BYTES).await?;
+            let chunk = Chunk::part(next, self.next_sub, self.hub.part_bytes());
+            let found = self.hub.history(self.subscription.clone(), chunk).await?;
             self.continue_with(found);
             return Ok(());
         }
@@ -296,8 +303,9 @@ impl Watcher {
                 found
             }
             Recent::Gone(_) => {
-                let bytes_max = self.part_bytes.max(WHOLE_REVISION_BYTES_MAX);
-                self.hub.history(self.subscription.clone(), next, 0, bytes_max).await?
+                let (whole_bytes_max, part_bytes) = (self.part_bytes, self.hub.part_bytes());
+                let chunk = Chunk { from: next, from_sub: 0, whole_bytes_max, part_bytes };
+                self.hub.history(self.subscription.clone(), chunk).await?
             }
         };
         self.continue_with(found);
@@ -361,7 +369,10 @@ impl Sending {
             Recent::Commits(commits) if span == Span::WHOLE => {
                 subscription.find(commits.first().map(|commit| &**commit), requested)
             }
-            _ => hub.history(subscription.clone(), requested, span.from_sub, span.bytes_max).await?,
+            _ => {
+                hub.history(subscription.clone(), Chunk::part(requested, span.from_sub, span.bytes_max))
+                    .await?
+            }
         };
 
         let Some(group) = found.groups.into_iter().find(|group| group.revision == requested) else {

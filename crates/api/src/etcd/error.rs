@@ -104,7 +104,7 @@ fn counterpart(error: &Error) -> EtcdError {
                 | Limit::Guards
                 | Limit::LockPermits,
             ) => TOO_LARGE,
-            Some(Limit::IndexBytes) => NO_SPACE,
+            Some(Limit::IndexBytes | Limit::LeaseBytes) => NO_SPACE,
             _ => own(ResourceExhausted, error),
         },
         Error::Overloaded { .. } => TOO_MANY_REQUESTS,

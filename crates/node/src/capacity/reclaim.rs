@@ -153,9 +153,11 @@ impl Capacity {
         }
     }
 
-    /// Whether a rewrite fits into the memory, with a second index beside the first. Logs a warning if it does not.
+    /// Whether a rewrite fits into the memory, with a second index and lease table. Logs a warning if it does not.
     fn has_memory_for_copy(&self) -> bool {
-        let needed = self.state.index_bytes() * 3 / 2 + COPY_MEMORY_BYTES;
+        // The leader's deadlines, which are most of a lease's memory, are not copied.
+        let table_bytes = self.state.table_use().total() / 2 + self.state.session_bytes();
+        let needed = (self.state.index_bytes() + table_bytes) * 3 / 2 + COPY_MEMORY_BYTES;
         let free = if is_simulated() { u64::MAX } else { machine::free_memory() };
         if free < needed {
             warn!(

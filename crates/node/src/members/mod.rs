@@ -29,6 +29,7 @@ use openraft::{
 };
 use quorate_audit::{AuditLog, AuditedCall};
 use quorate_common::pb::v1::ChangeMembersResponse as ChangedMembers;
+use quorate_config::machine::StateBudgets;
 use quorate_raft::{
     format::LOG_FORMAT,
     members::{Members, in_progress},
@@ -410,7 +411,7 @@ impl MembershipChanges {
             if lagging.contains(&plan.id) {
                 return Err(lagging_error(plan.id));
             }
-            self.check_index_fits(plan.id).await?;
+            self.check_data_fits(plan.id).await?;
         }
 
         let working = plan.voters.len() - lagging.len();
@@ -440,17 +441,28 @@ impl MembershipChanges {
         lagging
     }
 
-    /// Checks that the cluster's keys fit into the index of member `id`, if its limit is known.
-    async fn check_index_fits(&self, id: NodeId) -> Result<(), Error> {
-        let Some(limit) = self.index_limit_of(id).await else { return Ok(()) };
-        if limit == 0 || limit >= self.state.index_use().live {
-            return Ok(());
-        }
+    /// Checks that the cluster's keys and leases fit into the memory of member `id`, if its limit is known.
+    async fn check_data_fits(&self, id: NodeId) -> Result<(), Error> {
+        let Some(limit) = self.index_limit_of(id).await.filter(|limit| *limit > 0) else { return Ok(()) };
 
+        let (data, refused) = if self.state.index_use().live > limit {
+            ("keys", "puts")
+        } else if self.state.table_use().total() > self.table_limit_with(limit) {
+            ("leases", "new leases")
+        } else {
+            return Ok(());
+        };
         Err(Error::ChangeRefused(format!(
-            "the keys need more memory than member {id}'s index_bytes_max of {limit} bytes, so the cluster would \
-             refuse all puts if that member voted. Give it more memory"
+            "the {data} need more memory than member {id}'s index_bytes_max of {limit} bytes allows, so the cluster \
+             would refuse all {refused} if that member voted. Give it more memory"
         )))
+    }
+
+    /// Returns the limit that a new voter with this limit on its index would put on the lease table. A member that is no
+    /// smaller than the present voters adds none, so that a full cluster can still replace a voter.
+    fn table_limit_with(&self, index_limit: u64) -> u64 {
+        let is_smaller = index_limit < self.peers.summary().index_limit.bytes;
+        if is_smaller { StateBudgets::beside_index(index_limit).table } else { u64::MAX }
     }
 
     /// Returns another member's `index_bytes_max`. A new member can catch up before a probe has reached it.

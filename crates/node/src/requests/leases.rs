@@ -29,6 +29,9 @@ const LIST_MAX: u64 = 10_000;
 /// A list looks at this many leases, or at as many as it still needs, before it lets other tasks run.
 const CHECKED_AT_ONCE: usize = 256;
 
+/// When to try again to open a session that did not fit. Another one must end first.
+const SESSION_RETRY_AFTER: Duration = Duration::from_secs(1);
+
 /// What a renewal waits for after the leader has extended the lease.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub enum Renewal {
@@ -212,12 +215,20 @@ impl Node {
         let is_restricted = auth.check_root(&self.caller).is_err();
         let share = self.inner.admission.lease_shares.count(self.origin, is_restricted);
 
+        // Sessions also follow the memory. Checking that here keeps them out of the log, and names the cause.
+        let that_fit = share.of(self.inner.writes.sessions_that_fit(), others.sessions);
+        let configured = share.of(limits.sessions_max, others.sessions);
+        if grant.session && that_fit < configured && self.inner.state.session_count() >= that_fit {
+            let what = "the memory for sessions".to_owned();
+            return Err(Error::Overloaded { what, limit: that_fit, retry_after: SESSION_RETRY_AFTER });
+        }
+
         let grant = GrantLease {
             lease: grant.id,
             ttl_ms: u64::try_from(grant.ttl.as_millis()).unwrap_or(u64::MAX),
             session: grant.session,
             leases_max: share.of(limits.leases_max, others.leases),
-            sessions_max: share.of(limits.sessions_max, others.sessions),
+            sessions_max: configured.min(that_fit),
             generated_id_min,
         };
         Ok(Operation::Grant(grant))

@@ -54,6 +54,11 @@ impl Node {
         self.inner.watches.count()
     }
 
+    /// The size of the largest revision that this member has the memory to send whole to each watch.
+    pub fn preferred_revision_bytes(&self) -> usize {
+        self.inner.watches.bounds().preferred_revision_bytes()
+    }
+
     /// Starts a watch that reports its progress whenever `prompt` is notified.
     pub(crate) fn start_prompted_watch(
         &self,

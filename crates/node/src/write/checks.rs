@@ -1,6 +1,4 @@
-//! The checks that keep a command out of the log: its size, its work, and the room that it needs.
-
-use std::time::Duration;
+//! The checks that keep a command out of the log: its size, its work, and the disk space that it needs.
 
 use quorate_common::env::blocking;
 use quorate_raft::{
@@ -9,7 +7,7 @@ use quorate_raft::{
     space::{InFlight, Purpose},
     types::{Proposal, Retained},
 };
-use quorate_store::state::{self, Command, CostEstimate, IndexUse, Need, Operation};
+use quorate_store::state::{self, Command, CostEstimate, Need, Operation};
 use quorate_types::{Error, Limit};
 
 use super::Writes;
@@ -25,13 +23,6 @@ const UNCOUNTED_END_BYTES: usize = 2 << 20;
 /// together with the ends of its ranges and the rest of its batch, and would then block the log.
 const REPLICATED_BYTES_MAX: usize = 28 << 20;
 const _: () = assert!(REPLICATED_BYTES_MAX + 2 * UNCOUNTED_END_BYTES <= MESSAGE_BYTES_MAX);
-
-/// One write may copy stored values up to this fraction of the smallest voter's limit on the index, which follows its
-/// memory. The engine needs several more copies of each value while it writes them.
-const COPIED_FRACTION: u64 = 8;
-
-/// When to repeat a put that has found the index full. The leader plans a compaction at least this often.
-const INDEX_RETRY_AFTER: Duration = Duration::from_millis(100);
 
 impl Writes {
     /// Refuses a command above `limits.request_bytes_max`. The log stores a single key or a prefix as a range, whose
@@ -89,27 +80,12 @@ impl Writes {
         }
     }
 
-    /// Fails if applying a command might take more memory than the smallest voter has. Only copies of stored values
-    /// can: all else that a write keeps in memory is bounded by its own size, or by constants.
-    pub(super) fn check_memory(&self, cost: &CostEstimate) -> Result<(), Error> {
-        let limits = &self.base.config.limits;
-        let as_much_as_a_put = limits.request_bytes_max.max(limits.value_bytes_max) as u64;
-        let limit = (self.peers.summary().index_limit.bytes / COPIED_FRACTION).max(as_much_as_a_put);
-
-        if cost.copied_bytes <= limit {
-            return Ok(());
-        }
-        Err(Error::TooLarge { what: Limit::BytesCopied.into(), limit, actual: cost.copied_bytes })
-    }
-
-    /// Reserves disk space for a command. Fails if an older member cannot read the command, if it adds keys
-    /// to a full index, or if this leader or a quorum lacks the space.
+    /// Reserves disk space for a command. Fails if an older member cannot read the command, if what it adds
+    /// does not fit into the memory, or if this leader or a quorum lacks the space.
     pub(super) fn accept(&self, proposal: &Proposal, tombstone_bytes: usize) -> Result<InFlight, Error> {
         let op = &proposal.command().op;
         self.members.check_format(op)?;
-        if op.puts_keys() {
-            self.check_index()?;
-        }
+        self.check_room(op)?;
 
         let purpose = Purpose::of(proposal, || self.state.view());
         self.peers.check_space(purpose, || self.leadership.voters())?;
@@ -122,12 +98,6 @@ impl Writes {
             + tombstone_bytes.saturating_sub(UNCOUNTED_TOMBSTONE_BYTES);
         self.space.accept(purpose, bytes).map_err(|shortage| shortage.on(self.base.config.id))
     }
-
-    /// Fails if the index of the smallest voter has no room for a put.
-    pub fn check_index(&self) -> Result<(), Error> {
-        let can_compact = self.base.config.history_kept_under_pressure().is_some();
-        check_index(self.state.index_use(), self.peers.summary().index_limit.bytes, can_compact)
-    }
 }
 
 /// Returns a command that changes nothing, but uses up the session's sequence number of a refused `command`.
@@ -136,26 +106,4 @@ impl Writes {
 /// comes first: either the substitute gets that attempt's response, or no attempt can be applied any more.
 pub(super) fn substitute(command: &Command) -> Result<Proposal, Error> {
     Ok(Proposal::new(Command { op: Operation::Marker, guards: Vec::new(), ..command.clone() })?)
-}
-
-/// Fails if the index is full. While history can make room, the index may exceed its limit by a quarter, and writers
-/// are then told to retry.
-fn check_index(index: IndexUse, limit: u64, can_compact: bool) -> Result<(), Error> {
-    let what = || Limit::IndexBytes.into();
-    match index.total().saturating_sub(limit) {
-        0 => Ok(()),
-        _ if index.live > limit || !can_compact => {
-            Err(Error::TooLarge { what: what(), limit, actual: index.total() })
-        }
-        excess if excess <= limit / 4 => Ok(()),
-        _ => Err(Error::Overloaded { what: what(), limit, retry_after: INDEX_RETRY_AFTER }),
-    }
-}
-
-#[test]
-fn writers_are_told_to_retry_only_if_a_compaction_can_make_room_in_the_index() {
-    let check = |live, history| check_index(IndexUse { live, history }, 64, true);
-    assert_eq!(check(62, 18), Ok(()));
-    assert!(matches!(check(62, 19), Err(Error::Overloaded { .. })));
-    assert!(matches!(check(65, 10), Err(Error::TooLarge { .. })));
 }

@@ -1,10 +1,11 @@
 //! Gets a command into the log, and waits until it is applied.
 //!
-//! The leader runs the `checks` and proposes the command to Raft. A follower sends it to the leader (`forward`).
-//! The task in `times` also proposes a command every few seconds, which records the time.
+//! The leader runs the `checks`, also those of `memory`, and proposes the command to Raft. A follower sends it to the
+//! leader (`forward`). The task in `times` also proposes a command every few seconds, which records the time.
 
 mod checks;
 mod forward;
+mod memory;
 mod times;
 
 use std::{sync::Arc, time::Duration};
@@ -31,6 +32,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use self::memory::responses::{Reserved, Unstored};
 use crate::{
     admission::Admission,
     base::Base,
@@ -60,6 +62,7 @@ pub struct Writes {
     peer_clients: Arc<PeerClients>,
     admission: Arc<Admission>,
     deadlines: Arc<Deadlines>,
+    unstored: Unstored,
 }
 
 impl Writes {
@@ -82,6 +85,7 @@ impl Writes {
             peer_clients: handles.peer_clients.clone(),
             admission: handles.admission.clone(),
             deadlines: handles.deadlines.clone(),
+            unstored: Unstored::default(),
         });
         tasks.add("recorded times", times::record_periodically(writes.clone()));
         writes
@@ -109,6 +113,8 @@ impl From<Attempt> for Error {
 struct Held {
     /// Tells the renewals and expiries of leases that the command is not applied yet.
     tracked: Option<Tracked>,
+    /// The memory for the response that a session will store.
+    response: Option<Reserved>,
     /// The permit of a slow write or of a compaction.
     slow_permit: Option<Retained>,
     /// The permit with which the call was admitted.
@@ -120,6 +126,7 @@ impl Held {
     fn permits(&self) -> Option<Retained> {
         let permits = Held {
             tracked: None,
+            response: None,
             slow_permit: self.slow_permit.clone(),
             write_permit: self.write_permit.clone(),
         };
@@ -128,7 +135,7 @@ impl Held {
 
     /// Converts this for Raft's responder. A plain write holds only its permit, and needs no allocation.
     fn into_retained(self) -> Option<Retained> {
-        if self.tracked.is_none() && self.slow_permit.is_none() {
+        if self.tracked.is_none() && self.response.is_none() && self.slow_permit.is_none() {
             return self.write_permit;
         }
         Some(Arc::new(self))
@@ -171,7 +178,8 @@ impl Writes {
 
     /// Proposes a command if this member is the leader.
     pub async fn propose_here(&self, mut proposal: Proposal, call: &Call) -> Result<Applied, Attempt> {
-        let mut held = Held { tracked: None, slow_permit: None, write_permit: call.permit.clone() };
+        let mut held =
+            Held { tracked: None, response: None, slow_permit: None, write_permit: call.permit.clone() };
         let op = &proposal.command().op;
 
         // Slow writes and compactions wait for a permit of their own, so that they cannot pile up in the log. The rare
@@ -192,7 +200,7 @@ impl Writes {
             let cost = self.check_work(&proposal, held.permits()).await.map_err(Attempt::Final)?;
             call.check_time("the write to be checked").map_err(Attempt::Final)?;
 
-            match self.check_memory(&cost) {
+            match self.check_copies(&cost) {
                 Ok(()) => tombstone_bytes = cost.tombstone_bytes,
                 Err(error) if proposal.command().session.is_none() => return Err(Attempt::Final(error)),
                 Err(error) => {
@@ -200,6 +208,11 @@ impl Writes {
                     refusal = Some(Box::new(error));
                 }
             }
+        }
+
+        if self.limits_response(&proposal) {
+            let reserving = Box::pin(self.reserve_response(&proposal, held.slow_permit.clone()));
+            held.response = reserving.await.map_err(Attempt::Final)?;
         }
 
         // A revocation, a change of permissions or a put on a lease can race with a lease's renewal or expiry. Track

@@ -108,7 +108,8 @@ pub use self::{
     index::IndexUse,
     leases::{
         GENERATED_IDS, GENERATED_IDS_V1, LeaseRecord, LeaseTime, LeaseTimes,
-        owners::{Holdings, OwnersPage},
+        memory::{ResponseUse, SESSION_BYTES, SMALL_PAIRS_BYTES_MAX, TableUse},
+        owners::{Holdings, OwnersPage, RESPONSES_BYTES_MAX},
     },
     machine::{Committed, LeaseChange, RetiredState, StateMachine},
     parts::{Part, Parts},

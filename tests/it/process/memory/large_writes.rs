@@ -1,20 +1,12 @@
 //! A member with default settings and a full index survives every write whose cost depends on its data. It also
 //! survives applying that write again after a crash.
 
-use std::fs;
-
 use base64::{Engine, prelude::BASE64_STANDARD};
-use quorate::{CallOptions, Delete, Grant, KvApi, LeaseApi};
+use quorate::{Delete, Grant, KvApi, LeaseApi};
 use serde_json::json;
 
-use super::*;
-use crate::support::{
-    NEVER,
-    cluster::{Cluster, Spec},
-    eventually, http,
-    load::connect,
-    memory_limit::MemoryLimit,
-};
+use super::{small::Small, *};
+use crate::support::{NEVER, eventually, http, load::connect};
 
 const MEMORY_MIB: u64 = 256;
 
@@ -24,49 +16,16 @@ const KEY_BYTES: usize = 2000;
 /// The number of keys that fill the index, which may take a quarter of the memory beyond 100 MiB.
 const KEYS: usize = (39 << 20) / (KEY_BYTES + 88) - 200;
 
-/// A member in a control group. The fields are dropped in this order, because the group must be empty.
-struct Small {
-    cluster: Cluster,
-    limit: MemoryLimit,
-}
-
-impl Small {
-    async fn start() -> Option<Small> {
-        let limit = MemoryLimit::of_mib(MEMORY_MIB)?;
-        let cluster = Cluster::prepare(Spec { members: 1, ..Spec::without_timeouts() }).await;
-        let mut small = Small { cluster, limit };
-        small.launch().await;
-        Some(small)
-    }
-
-    /// Starts the member. It takes no snapshot, so its log keeps every write.
-    async fn launch(&mut self) {
-        let command = self.cluster.serve_command(1, &["--snapshot-log-bytes", "4GiB"]);
-        self.cluster.spawn(1, self.limit.apply(&command));
-        self.cluster.wait_ready(1).await;
-    }
-
-    /// Kills the member, and lets it apply its whole log again. Expects `keys` keys before and afterwards.
-    async fn expect_after_replay(mut self, keys: usize) {
-        assert_eq!(count(&connect(&self.cluster)).await, keys);
-        println!("the peak is {} MiB", self.cluster.peak_mib(1));
-
-        self.cluster.kill(1);
-        fs::remove_dir_all(self.cluster.data_dir(1).join("state")).unwrap();
-        self.launch().await;
-
-        assert_eq!(count(&connect(&self.cluster)).await, keys);
-        println!("the peak of the replay is {} MiB", self.cluster.peak_mib(1));
-    }
-}
-
-fn patiently() -> CallOptions {
-    CallOptions { timeout: Some(2 * SOON), ..CallOptions::default() }
+/// Kills the member, and lets it apply its whole log again. Expects `keys` keys before and afterwards.
+async fn expect_after_replay(mut small: Small, keys: usize) {
+    assert_eq!(count(&connect(&small.cluster)).await, keys);
+    small.replay().await;
+    assert_eq!(count(&connect(&small.cluster)).await, keys);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delete_of_all_keys_in_a_session_and_its_compaction() {
-    let Some(small) = Small::start().await else { return };
+    let Some(small) = Small::start(MEMORY_MIB).await else { return };
     let client = connect(&small.cluster);
     load(&client, KEYS, KEY_BYTES, 0).await;
 
@@ -79,35 +38,35 @@ async fn a_delete_of_all_keys_in_a_session_and_its_compaction() {
         if status.index_bytes == 0 { Ok(()) } else { Err(format!("{} bytes", status.index_bytes)) }
     })
     .await;
-    small.expect_after_replay(0).await;
+    expect_after_replay(small, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delete_that_returns_previous_values() {
-    let Some(small) = Small::start().await else { return };
+    let Some(small) = Small::start(MEMORY_MIB).await else { return };
     let client = connect(&small.cluster);
     load(&client, KEYS, KEY_BYTES, 0).await;
 
     let delete = Delete { keys: KeyRange::prefix(PREFIX), prev_kv: true };
     assert_eq!(client.delete_with(delete, patiently()).await.unwrap().result.prev_kvs.len(), KEYS);
-    small.expect_after_replay(0).await;
+    expect_after_replay(small, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_with_many_deletes() {
-    let Some(small) = Small::start().await else { return };
+    let Some(small) = Small::start(MEMORY_MIB).await else { return };
     let client = connect(&small.cluster);
     load(&client, KEYS, KEY_BYTES, 0).await;
 
     let part = |first| KeyRange::interval(key(first, KEY_BYTES), Some(key(first + 200, KEY_BYTES).into()));
     let txn = (0..KEYS).step_by(200).fold(client.txn(), |txn, first| txn.then(Op::delete(part(first))));
     txn.timeout(SOON).await.unwrap();
-    small.expect_after_replay(0).await;
+    expect_after_replay(small, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_copies_as_many_values_as_it_may() {
-    let Some(small) = Small::start().await else { return };
+    let Some(small) = Small::start(MEMORY_MIB).await else { return };
     let client = connect(&small.cluster);
     let large = |number| format!("large/{number}");
     for number in 0..64 {
@@ -126,12 +85,12 @@ async fn a_transaction_that_copies_as_many_values_as_it_may() {
             "{answer}"
         );
     }
-    small.expect_after_replay(KEYS).await;
+    expect_after_replay(small, KEYS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_a_lease_with_all_keys() {
-    let Some(small) = Small::start().await else { return };
+    let Some(small) = Small::start(MEMORY_MIB).await else { return };
     let client = connect(&small.cluster);
     let lease =
         client.grant(Grant { id: 0, ttl: NEVER, session: false }, patiently()).await.unwrap().result.id;
@@ -139,5 +98,5 @@ async fn the_end_of_a_lease_with_all_keys() {
     load(&client, KEYS / 2, KEY_BYTES, lease).await;
 
     assert_eq!(client.revoke(lease, patiently()).await.unwrap().result.deleted, KEYS as u64 / 2);
-    small.expect_after_replay(0).await;
+    expect_after_replay(small, 0).await;
 }

@@ -1,9 +1,13 @@
 //! Members whose memory is nearly used up, or just large enough by the manual.
 
+mod budgets;
+mod fill;
 mod large_writes;
 mod sizing;
+mod small;
+mod watchers;
 
-use quorate::{Client, KeyRange, LeaseId, Op, Put};
+use quorate::{CallOptions, Client, KeyRange, LeaseId, Op, Put};
 
 use crate::support::SOON;
 
@@ -12,6 +16,10 @@ const PREFIX: &str = "data/";
 /// Returns a key below [`PREFIX`] that has this length.
 fn key(number: usize, bytes: usize) -> String {
     format!("{PREFIX}{number:0width$}", width = bytes - PREFIX.len())
+}
+
+fn patiently() -> CallOptions {
+    CallOptions { timeout: Some(2 * SOON), ..CallOptions::default() }
 }
 
 async fn load(client: &Client, count: usize, key_bytes: usize, lease: LeaseId) {

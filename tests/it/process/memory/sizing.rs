@@ -19,6 +19,7 @@ const KEYS: usize = 25_000;
 /// The numbers of the manual's formula.
 struct Formula {
     key_overhead: f64,
+    lease_overhead: f64,
     factor: f64,
     fixed_mib: f64,
 }
@@ -30,6 +31,7 @@ impl Formula {
             |words: &str| page.split_once(words).expect(words).1.split(' ').next().unwrap().parse().unwrap();
         Formula {
             key_overhead: after("Allow each key its length plus "),
+            lease_overhead: after("A key with a lease needs its length again, plus "),
             factor: after("2. Give each member "),
             fixed_mib: after("times the index's size, plus "),
         }
@@ -39,8 +41,8 @@ impl Formula {
         keys as f64 * (KEY_BYTES as f64 + self.key_overhead)
     }
 
-    fn memory(&self, keys: usize) -> u64 {
-        (self.index(keys) * self.factor + self.fixed_mib * f64::from(1 << 20)) as u64
+    fn memory(&self, index: f64) -> u64 {
+        (index * self.factor + self.fixed_mib * f64::from(1 << 20)) as u64
     }
 }
 
@@ -57,7 +59,7 @@ async fn filled(members: u64, index_bytes_max: u64, keys: usize, flags: &[&str])
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_are_sized_by_the_manual_keep_the_history_of_a_delete_and_its_undo() {
     let formula = Formula::read();
-    let limit = index_bytes_max(formula.memory(KEYS));
+    let limit = index_bytes_max(formula.memory(formula.index(KEYS)));
     let cluster = filled(3, limit, KEYS, &["--history-kept-min", "0s"]).await;
     let client = connect(&cluster);
 
@@ -73,6 +75,21 @@ async fn members_that_are_sized_by_the_manual_keep_the_history_of_a_delete_and_i
         assert!(status["compact_revision"] == 1 && status["history_at_risk"] == false, "{status}");
         assert!(status["index_bytes"].as_f64().unwrap() <= formula.index(KEYS + 1), "{status}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_is_sized_by_the_manual_has_room_for_a_lease_on_each_key() {
+    let (formula, keys) = (Formula::read(), 30_000);
+    let index =
+        keys as f64 * (2.0 * fill::TTL_KEY_BYTES as f64 + formula.key_overhead + formula.lease_overhead);
+    let limit = index_bytes_max(formula.memory(index));
+    let cluster = filled(1, limit, 0, &["--history-kept-min", "0s"]).await;
+
+    fill::put_with_ttl(&cluster.node(1), 0..keys).await.unwrap();
+
+    let status = &cluster.cli(&["status", "-o", "json"]).expect(0).json()[0];
+    assert!(status["compact_revision"] == 1 && status["history_at_risk"] == false, "{status}");
+    cluster.cli(&["health"]).expect(0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

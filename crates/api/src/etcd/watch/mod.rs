@@ -47,10 +47,6 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// reached its start revision.
 const BEHIND_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A watch without `fragment` gets a revision of up to this size in one response. A larger one comes in fragments
-/// all the same. etcd's Go client joins them, and other clients get the events in several responses.
-const WHOLE_REVISION_BYTES_MAX: usize = 16 << 20;
-
 #[tonic::async_trait]
 impl pb::watch_server::Watch for Etcd {
     type WatchStream = Messages<pb::WatchResponse>;
@@ -314,7 +310,10 @@ impl Multiplexer {
             progress_interval: create.progress_notify.then_some(progress_interval),
             ..Watch::new(keys)
         };
-        let whole_bytes_max = (!create.fragment).then_some(WHOLE_REVISION_BYTES_MAX);
+
+        // Even without `fragment`, a very large revision comes in fragments. etcd's Go client joins them, and other
+        // clients get the events in several responses.
+        let whole_bytes_max = (!create.fragment).then(|| self.etcd.node.preferred_revision_bytes());
         let (outputs, progress) = self.etcd.node(&self.call).open_watch_in_parts(watch, whole_bytes_max)?;
 
         let (batches, abort) = abortable(batches(outputs, create.fragment));

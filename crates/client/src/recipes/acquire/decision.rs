@@ -153,5 +153,5 @@ impl Record {
 
 fn is_store_full(error: &Error) -> bool {
     matches!(error, Error::NoSpace { .. } | Error::Alarm(Alarm::NoSpace))
-        || error.limit() == Some(Limit::IndexBytes)
+        || error.limit().is_some_and(Limit::is_on_stored_data)
 }

@@ -7,6 +7,7 @@
 //! [`StateReader::check`](super::StateReader::check).
 
 mod denial;
+mod memory;
 pub(super) mod op;
 mod ranges;
 pub(super) mod rules;
@@ -32,6 +33,8 @@ pub struct Auth {
     users: RedBlackTreeMapSync<String, UserRecord>,
     roles: RedBlackTreeMapSync<String, RoleRecord>,
     signing_key: Option<SigningKey>,
+    /// The estimated memory of `users` and `roles`.
+    bytes: u64,
 }
 
 /// A user as the state stores it.

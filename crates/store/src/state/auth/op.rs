@@ -22,7 +22,13 @@ pub(crate) enum AuthOp {
 
 impl Auth {
     pub(crate) fn apply(&mut self, op: &AuthOp) {
-        match op.clone() {
+        self.bytes -= self.bytes_of_subject(op);
+        self.replace(op.clone());
+        self.bytes += self.bytes_of_subject(op);
+    }
+
+    fn replace(&mut self, op: AuthOp) {
+        match op {
             AuthOp::Switch { is_enabled, updates } => (self.is_enabled, self.updates) = (is_enabled, updates),
             AuthOp::User(name, Some(user)) => self.users.insert_mut(name, user),
             AuthOp::User(name, None) => _ = self.users.remove_mut(&name),
@@ -31,6 +37,15 @@ impl Auth {
             }
             AuthOp::Role(name, None) => _ = self.roles.remove_mut(&name),
             AuthOp::SigningKey(key) => self.signing_key = key,
+        }
+    }
+
+    /// Returns the memory of the user or the role that `op` replaces.
+    fn bytes_of_subject(&self, op: &AuthOp) -> u64 {
+        match op {
+            AuthOp::User(name, _) => self.user_bytes(name),
+            AuthOp::Role(name, _) => self.role_bytes(name),
+            AuthOp::Switch { .. } | AuthOp::SigningKey(_) => 0,
         }
     }
 

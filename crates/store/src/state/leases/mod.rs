@@ -11,6 +11,7 @@
 //! The keys attached to a lease are stored in the index, not here.
 
 pub mod journal;
+pub mod memory;
 pub mod op;
 pub mod owners;
 pub mod stored;

@@ -12,7 +12,7 @@ use crate::state::auth::rules::PROGRAM;
 const OWNER_ROOM_BYTES: u64 = 8 << 20;
 
 /// The size of all stored responses at which that exception ends. One user cannot reach it with 20,000 sessions.
-const ALL_OWNERS_BYTES_MAX: u64 = 128 << 20;
+pub const RESPONSES_BYTES_MAX: u64 = 128 << 20;
 
 /// What one or more users hold. It is derived from the leases, and not stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -78,7 +78,7 @@ impl Leases {
     pub fn fits_owners_room(&self, session: LeaseId, response: &Bytes) -> bool {
         let cost = response_cost(response);
         let has_room = |owner| self.held_by(owner).response_bytes + cost <= OWNER_ROOM_BYTES;
-        self.owner(session).is_some_and(has_room) && self.response_bytes + cost <= ALL_OWNERS_BYTES_MAX
+        self.owner(session).is_some_and(has_room) && self.response_bytes + cost <= RESPONSES_BYTES_MAX
     }
 
     /// Examines `limit` leases with ids above `after`, and returns the owners of those that a user has granted.

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use quorate_types::{
-    Alarm, KeyRange, KeyValue, LeaseId, Limits, NodeId, Range, RangeResult, Revision, SortBy,
+    Alarm, KeyRange, KeyValue, LeaseId, Limits, NodeId, Range, RangeResult, Revision, SessionSeq, SortBy,
 };
 use xxhash_rust::xxh3::Xxh3;
 
@@ -22,13 +22,17 @@ use crate::state::index::IndexUse;
 use crate::state::{
     Auth, Caller, Corruption, CostEstimate, Denial, EventFilter, HistoryBounds, HistoryPage, HistoryPart,
     HistoryQuery, Hold, LockCall, Need, Operation, ReadError, Rules, View,
-    apply::{budget::estimate, value_reads::ValueReads},
+    apply::{
+        budget::{estimate, pairs},
+        value_reads::ValueReads,
+    },
     auth::rules,
     core::{Core, FoundKey, SharedCore, Walk},
     format::block::RecordReader,
     index::Deleted,
     leases::{
         LeaseRecord, LeaseTimes,
+        memory::{ResponseUse, TableUse},
         owners::{Holdings, OwnersPage},
     },
     snapshot::{PinnedSnapshot, SnapshotError},
@@ -133,6 +137,16 @@ impl StateReader {
         self.shared.core().published.read().index.memory()
     }
 
+    /// Returns the estimated memory of the leases, sessions, claims, users and roles.
+    pub fn table_use(&self) -> TableUse {
+        self.shared.core().published.read().leases.memory()
+    }
+
+    /// Returns the memory of the stored responses, or `None` if `request` cannot add to it.
+    pub fn response_use(&self, request: &SessionSeq) -> Option<ResponseUse> {
+        self.shared.core().published.read().leases.response_use(request)
+    }
+
     /// Returns whether the log entry `index`, which this member has just applied, repeated an earlier compaction.
     pub fn is_repeated_compaction(&self, index: u64) -> bool {
         self.shared.core().published.read().repeated_compactions.contains(&index)
@@ -177,6 +191,11 @@ impl StateReader {
     /// Estimates the work of applying a command to this state. This visits as many keys as applying it.
     pub fn estimate_cost(&self, rules: Rules, op: &Operation) -> CostEstimate {
         estimate::estimate_cost(&self.shared.core(), rules, op)
+    }
+
+    /// Estimates the size of the pairs in the response to a command. This reads as many values as applying it.
+    pub fn estimate_pair_bytes(&self, op: &Operation) -> u64 {
+        pairs::estimate_pair_bytes(&self.shared.core(), op)
     }
 
     /// Returns whether reading even one uncached value can take milliseconds.

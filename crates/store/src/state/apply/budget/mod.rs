@@ -5,6 +5,7 @@
 //! the same on all members, so that all of them refuse the same commands.
 
 pub mod estimate;
+pub mod pairs;
 
 use std::cell::Cell;
 

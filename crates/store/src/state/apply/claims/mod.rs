@@ -24,6 +24,9 @@ use crate::state::{
 /// The maximum number of calls that wait on one entry at the same time. A further call is refused.
 const CLAIMS_MAX: usize = 64;
 
+/// The memory of a claimed entry, apart from its key and its claimants.
+const ENTRY_BYTES: usize = 104;
+
 /// A call, and the entry that it relies on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockCall {
@@ -68,33 +71,49 @@ impl Claimant {
 
 /// The claims on each entry. Only keys that exist have claims.
 #[derive(Clone, Default)]
-pub(crate) struct Claims(RedBlackTreeMapSync<Bytes, Vec<Claimant>>);
+pub(crate) struct Claims {
+    by_key: RedBlackTreeMapSync<Box<[u8]>, Box<[Claimant]>>,
+    bytes: u64,
+}
 
 impl Claims {
     fn on(&self, key: &[u8]) -> &[Claimant] {
-        self.0.get(key).map_or(&[], Vec::as_slice)
+        self.by_key.get(key).map_or(&[], |claimants| claimants)
+    }
+
+    /// Returns the estimated memory of all claims.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     pub fn set(&mut self, key: &[u8], claimants: &[Claimant]) {
+        self.bytes = self.bytes - entry_bytes(key, self.on(key)) + entry_bytes(key, claimants);
+
         if claimants.is_empty() {
-            self.0.remove_mut(key);
+            self.by_key.remove_mut(key);
         } else {
-            // Copied, because a slice would keep its log entry in memory.
-            self.0.insert_mut(Bytes::copy_from_slice(key), claimants.to_vec());
+            self.by_key.insert_mut(key.into(), claimants.into());
         }
     }
 
     pub fn waiting(&self) -> impl Iterator<Item = LockCall> {
-        self.0.iter().flat_map(|(key, claimants)| {
+        self.by_key.iter().flat_map(|(key, claimants)| {
             let waiting = claimants.iter().filter(|claimant| !claimant.is_granted);
-            waiting.map(|claimant| LockCall { key: key.clone(), claimant: *claimant })
+            waiting.map(|claimant| LockCall { key: Bytes::copy_from_slice(key), claimant: *claimant })
         })
     }
 
     /// Returns the operations that build these claims.
     pub fn ops(&self) -> impl Iterator<Item = LeaseOp> {
-        self.0.iter().map(|(key, all)| LeaseOp::Claims { key: key.clone(), claimants: all.clone() })
+        let entries = self.by_key.iter();
+        entries
+            .map(|(key, all)| LeaseOp::Claims { key: Bytes::copy_from_slice(key), claimants: all.to_vec() })
     }
+}
+
+/// Estimates the memory of the claims on one entry.
+fn entry_bytes(key: &[u8], claimants: &[Claimant]) -> u64 {
+    if claimants.is_empty() { 0 } else { (ENTRY_BYTES + key.len() + size_of_val(claimants)) as u64 }
 }
 
 impl Execution<'_> {
