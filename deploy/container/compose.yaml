@@ -1,5 +1,6 @@
 # A cluster of three members on one machine: run `docker compose up` in this directory. docs/deploy.md explains it.
 # It has no TLS, so its ports are published only to this machine. They are the default endpoints of `quorate`.
+# Other containers on its network can reach the peer ports, so `quorate auth enable` needs peer certificates.
 # After you update the checkout, add --build. `docker compose down` keeps the data, unless you add --volumes.
 
 x-member: &member

@@ -1,5 +1,5 @@
 # A cluster of three members, without TLS; tls.yaml adds it. It needs Kubernetes 1.28 or later.
-# docs/deploy.md explains it.
+# Every pod can reach the peer ports, so `quorate auth enable` needs tls.yaml. docs/deploy.md explains it.
 
 # Gives each member a name: quorate-1.quorate.NAMESPACE.svc, and so on.
 apiVersion: v1

@@ -322,7 +322,8 @@ Examples:
 
 pub(super) const HEALTH: &str = "\
 Exit codes: 0 if all members are ready, 1 if the cluster has a quorum but lacks a voter or a member has a problem, 3 if it has no \
-quorum or cannot be reached, 5 without a valid login.
+quorum or cannot be reached, 5 without a valid login. A warning about a peer port that bypasses authentication does not \
+change the exit code.
 
 --local is for a container's health check, and needs no login. It exits with 0 if the member is live, and otherwise \
 with 1. Without --endpoints, it queries the port in QUORATE_LISTEN_PROBES if that is set, or else the one in \
@@ -437,7 +438,8 @@ Credentials are ignored while authentication is off, so you can give them to all
 password of --user comes from --password-file, from QUORATE_PASSWORD, or from the terminal. A token from `auth login` \
 saves each command its own login, but is not renewed.
 
-`enable` fails unless the user root has a password, or your certificate names a user with the role root.
+`enable` fails unless the user root has a password, or your certificate names a user with the role root. It also \
+fails if peer traffic goes beyond loopback without TLS, unless the members run with --peer-network-trusted.
 
 Examples:
   quorate user add root && quorate auth enable

@@ -137,6 +137,10 @@ pub struct Config {
     pub peer_tls_key: PathBuf,
     /// CA used to verify the certificates of all members.
     pub peer_tls_ca: PathBuf,
+    /// Declares that only the members can reach the peer ports, for example because of a firewall. Without it,
+    /// authentication cannot be enabled while peer traffic goes beyond loopback without TLS. It restricts nothing by
+    /// itself. Default: false.
+    pub peer_network_trusted: bool,
 
     /// How long a token that this member issues is valid. Clients log in again by themselves. Default: 5 min.
     #[serde(with = "humantime_serde")]
@@ -300,6 +304,7 @@ impl Default for Config {
             peer_tls_cert: PathBuf::new(),
             peer_tls_key: PathBuf::new(),
             peer_tls_ca: PathBuf::new(),
+            peer_network_trusted: false,
             token_ttl: Duration::from_secs(300),
             audit_log: PathBuf::new(),
             audit_writes: false,

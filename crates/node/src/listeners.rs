@@ -1,4 +1,4 @@
-//! Chooses the listen addresses, and warns about those that other machines cannot reach, or can reach without TLS.
+//! Chooses the listen addresses, and finds those that other machines cannot reach, or can reach without TLS.
 
 use std::{
     io,
@@ -14,7 +14,7 @@ pub const ANY_PORT: &str = "127.0.0.1:0";
 
 fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
 /// The address on which this member listens for peers: `listen_peer`, or else the advertised one.
@@ -46,13 +46,28 @@ fn client_listener(config: &Config) -> String {
     if config.listen_client.is_empty() { config.advertised().client } else { config.listen_client.clone() }
 }
 
+/// Returns an address at which other machines could act as a member, because this member uses it for peers beyond
+/// loopback, without TLS, and on a network that is not declared trusted. `peer_addrs` are those of the other members.
+///
+/// Every name but `localhost` counts as beyond loopback, because it can lead elsewhere tomorrow.
+pub fn open_peer_port(config: &Config, peer_addrs: impl IntoIterator<Item = String>) -> Option<String> {
+    if config.peer_tls().is_some() || config.peer_network_trusted {
+        return None;
+    }
+
+    let own = [peer_listener(config), config.advertised().peer];
+    let mut addresses = own.into_iter().chain(config.peer_dial.values().cloned()).chain(peer_addrs);
+    addresses.find(|address| !is_loopback(address))
+}
+
 /// Logs which ports other machines can reach without TLS.
 pub fn warn_about_plaintext(config: &Config) {
     let ports = [
         ("clients", &client_listener(config), config.client_tls().is_some()),
-        ("peers", &peer_listener(config), config.peer_tls().is_some()),
+        ("peers", &peer_listener(config), config.peer_tls().is_some() || config.peer_network_trusted),
     ];
-    let open = ports.iter().filter(|(_, address, tls)| !tls && !address.is_empty() && !is_loopback(address));
+    let open =
+        ports.iter().filter(|(_, address, is_safe)| !is_safe && !address.is_empty() && !is_loopback(address));
     let open: Vec<_> = open.map(|(port, ..)| *port).collect();
     if !open.is_empty() {
         warn!(ports = open.join(", "), "listening without TLS: anyone on the network can read and write");
@@ -88,4 +103,42 @@ async fn has_only_ipv6(address: &str) -> bool {
 
 async fn resolve(address: &str) -> Vec<SocketAddr> {
     Tcp.resolve(address.to_owned()).await.iter().flatten().filter_map(|found| found.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the open port of a member that uses `address` in each possible way, and loopback otherwise.
+    fn in_each_place(config: &Config, address: &str) -> [Option<String>; 4] {
+        let (config, address) = (|| config.clone(), || address.to_owned());
+        let listen_peer = "127.0.0.1:7501".to_owned();
+        [
+            open_peer_port(&Config { listen_peer: address(), ..config() }, []),
+            open_peer_port(&Config { advertise_peer: address(), listen_peer, ..config() }, []),
+            open_peer_port(&Config { peer_dial: [(2, address())].into(), ..config() }, []),
+            open_peer_port(&config(), [address()]),
+        ]
+    }
+
+    #[test]
+    fn a_peer_port_is_open_beyond_loopback_without_tls_or_trust() {
+        let plain = Config::standalone("data");
+        let trusted = Config { peer_network_trusted: true, ..plain.clone() };
+        let with_peer_tls = Config { peer_tls_cert: "member.pem".into(), ..plain.clone() };
+        let with_client_tls = Config { tls_cert: "member.pem".into(), ..plain.clone() };
+
+        for address in
+            ["0.0.0.0:1", "[::]:1", "192.0.2.1:1", "[2001:db8::1]:1", "db1:1", "localhost.example:1"]
+        {
+            let open = [address; 4].map(|address| Some(address.to_owned()));
+            assert_eq!(in_each_place(&plain, address), open);
+            assert_eq!(in_each_place(&with_client_tls, address), open);
+            assert_eq!(in_each_place(&trusted, address), [const { None }; 4]);
+            assert_eq!(in_each_place(&with_peer_tls, address), [const { None }; 4]);
+        }
+        for address in ["127.0.0.1:1", "127.8.9.10:1", "[::1]:1", "[::ffff:127.0.0.1]:1", "localhost:1"] {
+            assert_eq!(in_each_place(&plain, address), [const { None }; 4]);
+        }
+    }
 }

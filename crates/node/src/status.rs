@@ -88,6 +88,9 @@ pub struct Status {
     /// Set while another cluster answers where this member expects its own, or a member has writes that the others have
     /// lost.
     pub conflict: Option<Conflict>,
+    /// A peer address that bypasses authentication or this member's client certificates: the member uses it beyond
+    /// loopback, without TLS or `peer_network_trusted`.
+    pub open_peer_port: Option<String>,
     /// The number of voters that the settings `peers` and `voters_max` ask for, or 0 without `peers`.
     pub voters_listed: usize,
     /// The number of voters that this member reaches, including itself if it votes.
@@ -185,6 +188,7 @@ impl Node {
             ready: self.is_in_service() && sickness.is_none(),
             sickness,
             conflict: self.conflict(),
+            open_peer_port: self.bypassing_peer_port(),
             voters_listed: node.base.config.founding_peers().len(),
             voters_reached,
             timeout_advice: node.monitor.timeout_advice(),

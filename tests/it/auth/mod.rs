@@ -8,6 +8,7 @@ mod holes;
 mod logins;
 mod matrix;
 mod model;
+pub mod peer_ports;
 mod secrets;
 mod shares;
 mod survival;

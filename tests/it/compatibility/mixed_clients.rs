@@ -7,11 +7,14 @@ use std::{
 };
 
 use super::release::last_binary;
-use crate::support::{
-    SOON,
-    cli::{self, Done, Running, Watchdog},
-    cluster::{Cluster, Spec},
-    eventually,
+use crate::{
+    auth::peer_ports::{TRUSTED, launch_open, open_addr, run_as_root, wait_until_healthy},
+    support::{
+        SOON,
+        cli::{self, Done, Running, Watchdog},
+        cluster::{Cluster, Spec},
+        eventually,
+    },
 };
 
 const PASSWORD: &str = "the password";
@@ -150,4 +153,32 @@ async fn an_old_client_understands_new_members() {
 #[ignore = "needs a build of the last release: make upgrade-test"]
 async fn a_new_client_understands_old_members() {
     errors_are_understood(&cli::binary(), &last_binary()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a build of the last release: make upgrade-test"]
+async fn an_open_peer_port_is_explained_to_an_old_client_and_an_old_member_does_not_block() {
+    let (old, new) = (last_binary(), cli::binary());
+    let mut cluster = Cluster::prepare(Spec::stable_leader()).await;
+    launch_open(&mut cluster, 1, &new, &[]);
+    launch_open(&mut cluster, 2, &old, &[]);
+    launch_open(&mut cluster, 3, &old, &[]);
+    cluster.wait_all_ready().await;
+    run_as_root(&old, &cluster, 1, "user add root").expect(0);
+
+    let refused = run_as_root(&old, &cluster, 1, "auth enable").expect(2).stderr;
+    assert!(
+        refused.contains(&open_addr(&cluster, 1)) && refused.contains("peer_network_trusted"),
+        "{refused}"
+    );
+
+    cluster.stop(1);
+    launch_open(&mut cluster, 1, &new, &[TRUSTED]);
+    cluster.wait_all_ready().await;
+    run_as_root(&old, &cluster, 1, "auth enable").expect(0);
+
+    // A rollback only has to drop the setting.
+    cluster.stop(1);
+    launch_open(&mut cluster, 1, &old, &[]);
+    wait_until_healthy(&cluster).await;
 }

@@ -118,6 +118,7 @@ fn counterpart(error: &Error) -> EtcdError {
         Error::Deadline { .. } | Error::WaitTimeout { .. } => TIMED_OUT,
         Error::UnknownOutcome(_) => LEADER_FAILED,
         Error::Connection { .. } => CONNECTION_LOST,
+        Error::Refused { refusal: Refusal::PeerPortOpen, .. } => own(FailedPrecondition, error),
         _ if error.is_invalid() => {
             error.refusal().and_then(about_users).unwrap_or_else(|| own(InvalidArgument, error))
         }

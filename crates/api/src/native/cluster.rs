@@ -18,7 +18,7 @@ use crate::{Handlers, Reply, context::RpcContext};
 
 fn response(
     status: Status,
-    limits: &Limits,
+    node: &Node,
     connections: &Connections,
     commit: &str,
     request_id: &str,
@@ -44,7 +44,7 @@ fn response(
         uptime_ms: status.uptime.as_millis() as u64,
         leader_contact_age_ms: status.leader_contact_age.map(|age| age.as_millis() as u64),
         lag: status.lag,
-        limits: named(limits, connections),
+        limits: named(node.limits(), connections),
         log_store: status.log_store.to_string(),
         stages: status.stages,
         client_connections: connections.count() as u64,
@@ -75,6 +75,8 @@ fn response(
         index_bytes_max: status.index_bytes_max,
         index_limited_by: status.index_limited_by,
         history_at_risk: status.history_at_risk,
+        open_peer_port: status.open_peer_port.unwrap_or_default(),
+        requires_certificate: Some(node.requires_certificate()),
         voters_listed: status.voters_listed as u32,
         voters_reached: status.voters_reached as u32,
         backups: Some(backups(status.backups)),
@@ -156,6 +158,6 @@ impl v1::cluster_server::Cluster for Handlers {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Reply<v1::StatusResponse> {
         let (call, _) = RpcContext::split(request)?;
         let status = self.node.status().await;
-        Ok(Response::new(response(status, self.node.limits(), &self.connections, self.commit, call.id())))
+        Ok(Response::new(response(status, &self.node, &self.connections, self.commit, call.id())))
     }
 }

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use quorate_client::pb::v1;
 use serde_json::json;
 
-use super::{Survey, newest, require_one_cluster, voters_listed, why_aside};
+use super::{Survey, newest, open_peer_port, require_one_cluster, voters_listed, why_aside};
 use crate::{Context, Failure, OutputForm, output, success_if};
 
 pub async fn health(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
@@ -36,24 +36,31 @@ pub async fn health(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
         problems.extend(why.map(|why| format!("{endpoint} stands aside: {why}")));
     }
 
+    // The cluster works, so an open port must not stop a rolling restart that waits for this command.
+    let warnings: Vec<_> = statuses().filter_map(open_peer_port).collect();
+
     let healthy = format!("healthy: {0} of {0} members are ready", members.len());
-    report(context, &problems, &healthy, "degraded: the cluster has a quorum, but")
+    report(context, &problems, &warnings, &healthy, "degraded: the cluster has a quorum, but")
 }
 
-/// Prints the line `healthy`, or else the line `unhealthy` and the problems. Returns the exit code.
+/// Prints the line `healthy`, or else the line `unhealthy` and the problems, and then the warnings. Returns the exit code,
+/// which only the problems affect.
 pub(super) fn report(
     context: &mut Context<'_>,
     problems: &[String],
+    warnings: &[String],
     healthy: &str,
     unhealthy: &str,
 ) -> Result<ExitCode, Failure> {
     let is_healthy = problems.is_empty();
+    let object = json!({ "healthy": is_healthy, "problems": problems, "warnings": warnings });
+    let warnings =
+        warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect::<Vec<_>>().concat();
+
     output::unless_closed(match context.global.output {
-        OutputForm::Json => {
-            output::json(context.out, &json!({ "healthy": is_healthy, "problems": problems }))
-        }
-        _ if is_healthy => writeln!(context.out, "{healthy}"),
-        _ => writeln!(context.out, "{unhealthy}\n  {}", problems.join("\n  ")),
+        OutputForm::Json => output::json(context.out, &object),
+        _ if is_healthy => writeln!(context.out, "{healthy}{warnings}"),
+        _ => writeln!(context.out, "{unhealthy}\n  {}{warnings}", problems.join("\n  ")),
     })?;
     Ok(success_if(is_healthy))
 }

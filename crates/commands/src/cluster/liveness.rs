@@ -32,7 +32,7 @@ pub async fn liveness(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
         None => match context.global.look_up_endpoints().await {
             Ok(endpoints) => (only_endpoint(&endpoints, &context.global)?, context.global.tls()),
             Err(error) => {
-                return report(context, &[error.to_string()], "", "unhealthy: the member was not found");
+                return report(context, &[error.to_string()], &[], "", "unhealthy: the member was not found");
             }
         },
     };
@@ -57,7 +57,7 @@ pub async fn liveness(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
     };
 
     let healthy = format!("healthy: the member at {address} is live");
-    report(context, &problems, &healthy, &format!("unhealthy: the member at {address} is not live"))
+    report(context, &problems, &[], &healthy, &format!("unhealthy: the member at {address} is not live"))
 }
 
 /// Returns the address that the member's own variables give, and the TLS files for it. The probe port is preferred, because

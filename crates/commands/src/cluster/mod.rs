@@ -95,6 +95,17 @@ fn why_aside(status: &v1::StatusResponse) -> Option<&str> {
     Some(&conflict.description)
 }
 
+/// Describes the peer port that bypasses the credentials which a member requires, with the remedies.
+pub(super) fn open_peer_port(status: &v1::StatusResponse) -> Option<String> {
+    let v1::StatusResponse { id, open_peer_port: address, .. } = status;
+    (!address.is_empty()).then(|| {
+        format!(
+            "member {id} uses {address} for peers without TLS, so anyone who reaches that port needs no credentials: \
+             set peer_tls_cert, peer_tls_key and peer_tls_ca, or peer_network_trusted if only members can reach it"
+        )
+    })
+}
+
 fn print_outage(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
     for status in successes(answers).filter(|status| status.leader_id == 0 && why_aside(status).is_none()) {
         writeln!(out, "member {} has no leader", status.id)?;

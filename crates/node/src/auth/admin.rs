@@ -67,7 +67,12 @@ impl Node {
             let call = self.enter(options.clone()).await?;
             let passwords = Passwords { node: self, call: &call, source };
             let update = match change {
-                AuthChange::Enable => passwords.enable().await?,
+                AuthChange::Enable => {
+                    // This catches up with the leader, so the check of the ports sees the current members.
+                    let update = passwords.enable().await?;
+                    self.check_peer_ports(&call).await?;
+                    update
+                }
                 AuthChange::Disable => AuthUpdate::Disable,
                 AuthChange::RotateSigningKey => AuthUpdate::RotateSigningKey(self.random_signing_key()),
                 AuthChange::AddUser { user, password } => passwords.add_user(user, password).await?,

@@ -5,11 +5,12 @@
 //! part of the data is read.
 //!
 //! `log_in` issues tokens, `token` identifies callers, `admin` changes and lists users and roles, and `passwords` decides who may set a password.
-//! `upkeep` and `root_reset` run in the background.
+//! `peer_ports` checks that no peer port bypasses all this. `upkeep` and `root_reset` run in the background.
 
 mod admin;
 mod log_in;
 mod passwords;
+mod peer_ports;
 pub mod root_reset;
 mod token;
 pub mod upkeep;

@@ -82,8 +82,7 @@ impl Passwords<'_> {
         let can_log_in = |(name, user): (&String, &UserRecord)| {
             user.roles.contains(ROOT) && user.password_hash.is_some() && except != Some(name)
         };
-        let has_certificates = !self.node.config().tls_client_ca.as_os_str().is_empty();
-        if has_certificates
+        if self.node.requires_certificate()
             || *self.node.caller() == Caller::Trusted
             || self.node.auth().users().any(can_log_in)
         {

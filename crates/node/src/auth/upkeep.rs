@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_raft::format::ROTATION_FORMAT;
-use quorate_telemetry::{debug, warn};
+use quorate_telemetry::debug;
 use quorate_types::{CallOptions, Error};
 use tokio::{sync::Notify, time::timeout_at};
 
@@ -12,19 +12,11 @@ use crate::{Inner, Node};
 /// How often the leader checks whether the signing key must be replaced.
 const KEY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Makes idle watches check their permission after each change, and warns once about an open peer port.
+/// Makes idle watches check their permission after each change.
 pub async fn follow_changes(node: Arc<Inner>, changed: Arc<Notify>) -> ! {
-    let mut must_warn = node.peer_tls.is_none();
     loop {
         if node.state.is_auth_enabled() {
             node.watches.wake_all();
-            if must_warn {
-                must_warn = false;
-                warn!(
-                    "authentication is enabled, but the peer port has no TLS: whoever can reach that port can \
-                     bypass all permissions. Give the members certificates, or keep clients away from the port"
-                );
-            }
         }
         while timeout_at(node.base.next_tick(KEY_CHECK_INTERVAL), changed.notified()).await.is_err() {
             if let Err(error) = replace_discarded_key(&node).await {

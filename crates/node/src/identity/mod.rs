@@ -37,6 +37,7 @@ pub use self::{
 use crate::{
     data_dir::{identity::Identity, identity_file::IdentityFile, settings::is_founder},
     lifecycle::Lifecycle,
+    listeners,
     start_error::{StartCause, StartError},
 };
 
@@ -198,6 +199,7 @@ impl BootstrapHandler for OwnIdentity {
             origin_list: origin.list.into_iter().collect(),
             gives_way_to: record.memory().winners().into_iter().collect(),
             has_moved: record.has_moved(),
+            open_peer_port: listeners::open_peer_port(&self.config, []).unwrap_or_default(),
             voter_addrs: record.voter_addresses().into_iter().cloned().collect(),
             ..introduction(&self.settings)
         }

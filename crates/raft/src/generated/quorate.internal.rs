@@ -889,6 +889,10 @@ pub struct IdentifyReply {
     /// Whether the process has started at another address than its data had for it.
     #[prost(bool, tag = "22")]
     pub has_moved: bool,
+    /// An address beyond loopback that the member's settings use for peers, without TLS or `peer_network_trusted`. Empty if
+    /// there is none, and before 0.3.0.
+    #[prost(string, tag = "23")]
+    pub open_peer_port: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LeaderLog {

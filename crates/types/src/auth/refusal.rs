@@ -81,6 +81,9 @@ refusals! {
     EmptyRoleName: "empty_role_name", "the role name is empty";
     /// The range of a permission contains no key.
     EmptyPermission: "empty_permission", "the permission covers no key";
+    /// Authentication cannot be enabled while peer traffic goes beyond loopback without TLS, unless the members have the
+    /// setting `peer_network_trusted`.
+    PeerPortOpen: "peer_port_open", "a peer port would bypass authentication";
 }
 
 impl Refusal {

@@ -356,6 +356,7 @@ impl Member {
             free_bytes_min: 2,
             // The members differ, so each run also finds out which of them sets the limit.
             index_bytes_max: index_bytes_max.unwrap_or((self.id % 3 + 1) << 28),
+            peer_network_trusted: true,
             token_ttl: Duration::from_secs(15),
             local_reads: self.layout.local_reads.includes(self.id),
             staleness_interval: Duration::from_millis(400),

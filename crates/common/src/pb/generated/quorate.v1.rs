@@ -3737,6 +3737,13 @@ pub struct StatusResponse {
     /// Whether the index or the disks are so full that the cluster may compact even recent history to make room.
     #[prost(bool, tag = "41")]
     pub history_at_risk: bool,
+    /// A peer address that bypasses authentication or this member's client certificates: the member uses it beyond
+    /// loopback, without TLS or `peer_network_trusted`. Empty if there is none, or if clients need no credentials.
+    #[prost(string, tag = "42")]
+    pub open_peer_port: ::prost::alloc::string::String,
+    /// Whether this member accepts only clients with a certificate. Unset before 0.3.0.
+    #[prost(bool, optional, tag = "43")]
+    pub requires_certificate: ::core::option::Option<bool>,
 }
 /// Nested message and enum types in `StatusResponse`.
 pub mod status_response {
