@@ -53,6 +53,10 @@ certificate() {
         openssl x509 -req -CA "$DIR/ca.crt" -CAkey "$DIR/ca.key" -extfile <(echo "$2") -out "$DIR/$1.crt"
 }
 
+# The import requires Quorate to ask for certificates, as etcd does.
+QUORATE=("$QUORATE_BIN" --endpoints "$TO" --tls-ca "$DIR/ca.crt" --tls-cert "$DIR/apiserver-etcd-client.crt"
+    --tls-key "$DIR/apiserver-etcd-client.key")
+
 call_etcd() {
     curl -sSf --cacert "$DIR/ca.crt" --cert "$DIR/apiserver-etcd-client.crt" --key "$DIR/apiserver-etcd-client.key" \
         "https://$FROM/$1" "${@:2}"
@@ -62,7 +66,8 @@ start_stores() {
     "$ROOT/scripts/rig.py" etcd "$ETCD_BIN" "$DIR/etcd" --member "127.0.0.1:$((BASE_PORT + 3))" "$FROM" \
         --tls "$DIR"/{ca.crt,server.crt,server.key} --flag=--max-txn-ops="$TXN_KEYS" --flag=--metrics=extensive >/dev/null &
     PIDS+=($!)
-    "$ROOT/scripts/rig.py" quorate "$QUORATE_BIN" "$DIR/quorate" --member "127.0.0.1:$((BASE_PORT + 4))" "$TO" >/dev/null &
+    "$ROOT/scripts/rig.py" quorate "$QUORATE_BIN" "$DIR/quorate" --member "127.0.0.1:$((BASE_PORT + 4))" "$TO" \
+        --tls "$DIR"/{ca.crt,server.crt,server.key} >/dev/null &
     PIDS+=($!)
     call_etcd health --retry 30 --retry-delay 1 --retry-all-errors >/dev/null 2>&1 || fail "etcd did not start"
 }
@@ -85,7 +90,7 @@ compact() {
 
 measure() {
     local import began=$SECONDS compactions=0 copied reading
-    "$QUORATE_BIN" import --endpoints "$TO" --from-etcd "https://$FROM" --etcd-ca "$DIR/ca.crt" \
+    "${QUORATE[@]}" import --from-etcd "https://$FROM" --etcd-ca "$DIR/ca.crt" \
         --etcd-cert "$DIR/apiserver-etcd-client.crt" --etcd-key "$DIR/apiserver-etcd-client.key" 2>"$DIR/import.log" &
     import=$!
     PIDS+=($!)
@@ -96,7 +101,7 @@ measure() {
     done
     reading=$(call_etcd metrics | awk '/^grpc_server_handling_seconds_sum.*"Range"/ { printf "%.1f", $2 }')
     echo "$1 keys: $((SECONDS - began)) s with $compactions compactions; etcd spent $reading s on reads"
-    copied=$("$QUORATE_BIN" --endpoints "$TO" get --prefix /registry/pods/ --count-only)
+    copied=$("${QUORATE[@]}" get --prefix /registry/pods/ --count-only)
     [ "$copied" = "$1" ] || fail "Quorate has $copied keys"
 }
 

@@ -267,11 +267,15 @@ compacted the changes since then, the import compares all keys again, and delete
 imported and etcd no longer has. To switch over, stop the etcd clients, wait until the import has \
 caught up, stop it, and point the clients at Quorate, where they must restart their watches.
 
+If etcd requires a login, enable authentication in Quorate first. If it requires only a client certificate, Quorate \
+must require a certificate or a login. Otherwise the import copies nothing, and exits with 2.
+
 Users and roles are copied too, and compared every 5 seconds and when the import is stopped. etcd does not \
-reveal passwords: set them with `quorate user passwd`, and then run `quorate auth enable`.
+reveal passwords: set them with `quorate user passwd`.
 
 A user or role that is deleted in etcd is deleted in Quorate. The exceptions are root, and the users and roles that \
-existed before the import: they only lose their roles or permissions, and the user root always keeps the role root.
+existed before the import: they only lose their roles or permissions, and the user root always keeps the role root. \
+The user that runs the import is never deleted, and keeps all its roles.
 
 The import cannot tell where a key came from after a second etcd has been imported, or after etcd's revision has \
 jumped by 500,000,000. It keeps such keys, and reports their number. If its own records under quorate/import/ were \
@@ -281,10 +285,10 @@ The --etcd options apply to the connection to etcd. --user and the --tls options
 
 Examples:
   quorate import --from-etcd 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
-  quorate import --from-etcd 10.0.0.1:2379 --etcd-user root
+  quorate import --from-etcd 10.0.0.1:2379 --etcd-user root --user root
   cd /etc/kubernetes/pki
   quorate import --from-etcd https://127.0.0.1:2379 --etcd-ca etcd/ca.crt \\
-      --etcd-cert apiserver-etcd-client.crt --etcd-key apiserver-etcd-client.key";
+      --etcd-cert apiserver-etcd-client.crt --etcd-key apiserver-etcd-client.key --user root";
 
 pub(super) const LOCKS: &str = "\
 WHO is the value of the holder or waiter, which is the host name for `quorate lock`, and the host name and process id \

@@ -16,8 +16,7 @@ use quorate_client::{self as client, pb::v1};
 use quorate_types::{Error, Header};
 use serde::Serialize;
 
-use self::reach::Survey;
-pub(super) use self::{hash::hash, health::health, liveness::liveness};
+pub(super) use self::{hash::hash, health::health, liveness::liveness, reach::Survey};
 use super::{
     Context, Failure,
     args::OutputForm,

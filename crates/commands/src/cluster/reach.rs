@@ -13,7 +13,7 @@ use super::{Answers, why_aside};
 use crate::Context;
 
 /// The statuses of the endpoints and the members.
-pub(super) struct Survey<'a> {
+pub(crate) struct Survey<'a> {
     members: &'a [v1::Member],
     at_endpoints: Answers<v1::StatusResponse>,
     at_advertised: Answers<v1::StatusResponse>,

@@ -12,7 +12,8 @@
 //!
 //! Each key keeps its create revision, mod revision and version, so locks keep their holders. Quorate's own
 //! revision continues far above etcd's (`Maintenance.Import`). Leases keep their ids ([`leases`]), and
-//! [`users`] their roles.
+//! [`users`] their roles. Before it writes anything, each run checks that Quorate guards the keys as etcd does
+//! ([`protection`]).
 //!
 //! A revision of more than 100 changes or 512 KiB is split, and an import that is far behind skips intermediate
 //! values. A watch event has the revision at which Quorate stored the change, so a compare must take the mod revision
@@ -26,6 +27,7 @@ mod locks;
 mod origin;
 mod pages;
 mod position;
+mod protection;
 mod report;
 mod source;
 mod start;
@@ -95,6 +97,11 @@ pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<E
         found = start::find(&source, target, args.extra_keys) => found?,
         _ = signals.next() => return Ok(ExitCode::SUCCESS),
     };
+    tokio::select! {
+        checked = protection::check(&source, context) => checked?,
+        _ = signals.next() => return Ok(ExitCode::SUCCESS),
+    }
+
     let mut users = tokio::select! {
         users = Users::start(&source, &context.global, position.cluster), if !args.no_users => users?,
         () = ready(()), if args.no_users => None,

@@ -13,6 +13,7 @@ use futures::{
     stream::{self, LocalBoxStream},
 };
 use prost::Message;
+use quorate_client::TlsFiles;
 use quorate_etcd_proto::etcdserverpb as pb;
 use quorate_types::{Error, KeyValue, LeaseId, Revision, WatchEvent, input::Address};
 use tonic::{Code, Status, codegen::http::uri::PathAndQuery, metadata::MetadataValue};
@@ -25,6 +26,8 @@ use super::{
 use crate::{Failure, args::ImportArgs};
 
 const TLS_OPTIONS: &str = "--etcd-ca, --etcd-cert and --etcd-key";
+
+const RANGE: &str = "/etcdserverpb.KV/Range";
 
 /// A change to one key.
 #[derive(Clone)]
@@ -50,6 +53,8 @@ pub struct Changes {
 
 pub struct SourceCluster {
     connection: Connection,
+    /// A connection without the client certificate, if `connection` presents one.
+    anonymous: Option<Connection>,
     endpoints: String,
     has_tls: bool,
     /// The revision in etcd's latest list of leases. It is 0 until etcd has answered.
@@ -70,10 +75,54 @@ impl SourceCluster {
             .iter()
             .try_for_each(|address| address.check_scheme(has_tls, TLS_OPTIONS))
             .map_err(invalid)?;
-        let connection = Connection::new(&addresses, tls).map_err(|why| invalid(with_own_options(&why)))?;
-        let connection = connection.with_credentials(args.etcd_credentials()?);
+
+        let connect = |tls| Connection::new(&addresses, tls).map_err(|why| invalid(with_own_options(&why)));
+        let connection = connect(tls.clone())?.with_credentials(args.etcd_credentials()?);
+        let with_certificate = tls.filter(|files| !files.cert.as_os_str().is_empty());
+        let only_ca = with_certificate.map(|files| TlsFiles { ca: files.ca, ..TlsFiles::default() });
+        let anonymous = only_ca.map(|files| connect(Some(files))).transpose()?;
+
         let endpoints = addresses.iter().map(Address::to_string).collect::<Vec<_>>().join(",");
-        Ok(SourceCluster { connection, endpoints, has_tls, latest_revision: Cell::new(0) })
+        Ok(SourceCluster { connection, anonymous, endpoints, has_tls, latest_revision: Cell::new(0) })
+    }
+
+    /// Whether etcd has authentication on. The options do not show that: a certificate can name the user, and a password
+    /// may be needless.
+    pub async fn requires_login(&self) -> Result<bool, Stop> {
+        let asked = self.connection.call("/etcdserverpb.Auth/AuthStatus", pb::AuthStatusRequest {}).await;
+        match asked {
+            Ok(pb::AuthStatusResponse { enabled, .. }) => Ok(enabled),
+            Err(status) if status.code() == Code::Unimplemented => self.checks_passwords().await,
+            // With authentication on, some versions of etcd answer only root.
+            Err(status) if connection::is_refusal(&status) => Ok(true),
+            Err(status) => Err(self.failed(&status)),
+        }
+    }
+
+    /// Tries to log in without a name. etcd 3.4 has no `AuthStatus`, but its error shows whether authentication is on.
+    async fn checks_passwords(&self) -> Result<bool, Stop> {
+        let path = "/etcdserverpb.Auth/Authenticate";
+        let login: Result<pb::AuthenticateResponse, _> =
+            self.connection.call(path, pb::AuthenticateRequest::default()).await;
+        match login {
+            Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::Unimplemented) => {
+                Ok(false)
+            }
+            Err(status) if !connection::is_refusal(&status) => Err(self.failed(&status)),
+            _ => Ok(true),
+        }
+    }
+
+    /// Whether the import has a client certificate for etcd.
+    pub fn presents_certificate(&self) -> bool {
+        self.anonymous.is_some()
+    }
+
+    /// Whether etcd answers a read without the import's certificate. Any failure counts as a rejection, because a TLS
+    /// server may just close the connection.
+    pub async fn serves_without_certificate(&self) -> bool {
+        let connection = self.anonymous.as_ref().unwrap_or(&self.connection);
+        connection.call::<_, pb::RangeResponse>(RANGE, smallest_read()).await.is_ok()
     }
 
     /// Returns the revision that etcd had about a second ago.
@@ -87,12 +136,11 @@ impl SourceCluster {
     }
 
     pub async fn header(&self) -> Result<pb::ResponseHeader, Stop> {
-        let request = pb::RangeRequest { key: "\0".into(), count_only: true, ..Default::default() };
-        Ok(self.range(request).await?.header.unwrap_or_default())
+        Ok(self.range(smallest_read()).await?.header.unwrap_or_default())
     }
 
     pub async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse, Stop> {
-        self.call("/etcdserverpb.KV/Range", request).await
+        self.call(RANGE, request).await
     }
 
     pub async fn leases(&self) -> Result<HashSet<LeaseId>, Stop> {
@@ -207,6 +255,10 @@ impl SourceCluster {
             _ => format!("; if etcd uses TLS, set {TLS_OPTIONS}"),
         }
     }
+}
+
+fn smallest_read() -> pb::RangeRequest {
+    pb::RangeRequest { key: "\0".into(), count_only: true, ..Default::default() }
 }
 
 /// Makes a message of the TLS module name the options for etcd, rather than those for Quorate.

@@ -2,6 +2,7 @@
 
 mod compaction;
 mod leases;
+mod protection;
 mod tls;
 mod users;
 

@@ -1,17 +1,15 @@
 //! Imports from a source that requires client certificates.
 
-use quorate::{Client, ClientBuilder, TlsFiles};
+use quorate::{ClientBuilder, TlsFiles};
 use quorate_lab::torture::cluster::{Certificates, Process};
 
-use super::{Import, has};
-use crate::{
-    api::server,
-    support::{SOON, cli, eventually, ports},
-};
+use super::Import;
+use crate::support::{SOON, cli, embedded, eventually, ports};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_source_has_its_own_tls_options_and_errors_name_them() {
-    let (dir, to) = (tempfile::tempdir().expect("a directory"), server::start().await);
+    let (dir, to) = (tempfile::tempdir().expect("a directory"), embedded::start(1).await.expect("started"));
+    to.enable_auth("r").await.expect("a protected target");
     let certificates = Certificates::create(&cli::binary(), dir.path().join("certs")).expect("certificates");
     let (from, mut serve) = (ports::free_addr(), cli::command());
     serve.args(["serve", "--id", "1", "--member", &format!("1={},{from}", ports::free_addr())]);
@@ -26,7 +24,8 @@ async fn the_source_has_its_own_tls_options_and_errors_name_them() {
         .map(|(name, file)| format!("--etcd-{name}={}", file.display()));
     let (url, command) = (format!("https://{from}"), |address: &str, options: &[String]| {
         let mut command = cli::command();
-        command.args(["import", "--endpoints", &to.address, "--from-etcd", address]).args(options);
+        command.args(["import", "--endpoints", &to.endpoints()[0], "--from-etcd", address]).args(options);
+        command.args(["--user=root", "--timeout=30s"]).env("QUORATE_PASSWORD", "r");
         command
     });
     for (address, count, code, remedy) in
@@ -37,5 +36,5 @@ async fn the_source_has_its_own_tls_options_and_errors_name_them() {
         assert!(refused.stderr.contains(remedy), "{refused:?}");
     }
     Import::spawn(command(&url, &options)).wait_for("copied 1 keys").await;
-    assert!(has(&Client::connect([&to.address]).expect("an endpoint"), "secret").await);
+    assert!(to.node(1).get("secret").await.expect("a read").value().is_some());
 }

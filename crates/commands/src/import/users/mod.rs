@@ -3,6 +3,8 @@
 //!
 //! Users cannot be watched, so they are read again at an interval. Only what has changed in etcd is written again.
 //! The [`records`] tell which users and roles came from etcd, in any run.
+//!
+//! The user that runs the import is never deleted and loses no role, or the import would lock itself out.
 
 mod directory;
 mod records;
@@ -27,6 +29,8 @@ pub struct Users<'a> {
     /// A client without a session, which could take the id of one of etcd's leases.
     target: Client,
     cluster: ClusterId,
+    /// The user as whom the import acts in Quorate.
+    own_user: Option<String>,
     /// What etcd had when it was last copied. `None` until a copy is complete, because it may be interrupted.
     copied: Option<Directory>,
 }
@@ -39,7 +43,8 @@ impl<'a> Users<'a> {
         cluster: ClusterId,
     ) -> Result<Option<Users<'a>>, Failure> {
         let target = global.client()?.sessions(false).build()?;
-        let mut users = Users { source, target, cluster, copied: None };
+        let own_user = own_user(&target, global).await?;
+        let mut users = Users { source, target, cluster, own_user, copied: None };
         match Directory::read(source).await {
             Ok(directory) => users.copy(directory).await?,
             Err(Stop::Failed(failure)) => {
@@ -100,6 +105,10 @@ impl<'a> Users<'a> {
         Ok(())
     }
 
+    fn is_own(&self, user: &str) -> bool {
+        self.own_user.as_deref() == Some(user)
+    }
+
     async fn has_user(&self, user: &str) -> Result<bool, Error> {
         exists(self.target.user(user, CallOptions::default()).await, Refusal::UserNotFound)
     }
@@ -134,6 +143,13 @@ impl<'a> Users<'a> {
             .iter()
             .filter(|role| !wanted.contains(*role) && (user, role.as_str()) != (ROOT, ROOT))
         {
+            if self.is_own(user) {
+                let [user, role] = [user, role].map(|name| output::bytes(name.as_bytes()));
+                note(format_args!(
+                    "the user {user} keeps the role {role}, unlike in etcd, because it runs the import"
+                ));
+                continue;
+            }
             let revoke = AuthChange::RevokeRole { user: user.into(), role: role.clone() };
             self.change(revoke, Refusal::RoleNotGranted).await?;
         }
@@ -148,6 +164,13 @@ impl<'a> Users<'a> {
     /// roles.
     async fn remove_users(&self, records: &Records<'_>, etcd: &Directory) -> Result<(), Error> {
         for (user, is_added) in records.missing_from(&etcd.users) {
+            if self.is_own(user) {
+                // The record stays too, so that a run by another user completes the deletion.
+                let user = output::bytes(user.as_bytes());
+                note(format_args!("etcd has deleted the user {user}. It stays, because it runs the import"));
+                continue;
+            }
+
             if is_added && user != ROOT {
                 self.change(AuthChange::DeleteUser { user: user.into() }, Refusal::UserNotFound).await?;
             } else if self.has_user(user).await? {
@@ -183,6 +206,13 @@ impl<'a> Users<'a> {
     }
 }
 
+/// Returns the user as whom `target` acts, or will act once authentication is enabled.
+async fn own_user(target: &Client, global: &GlobalArgs) -> Result<Option<String>, Error> {
+    let identified = target.auth_status(CallOptions::default()).await?.user;
+    let with_password = global.credentials()?.and_then(|given| Some(given.as_password()?.0.to_owned()));
+    Ok(identified.or(with_password).or_else(|| global.tls()?.user()))
+}
+
 /// Returns whether a read has found its user or role.
 fn exists<T>(read: Result<T, Error>, not_found: Refusal) -> Result<bool, Error> {
     match read {
@@ -207,7 +237,7 @@ fn explain_passwords(users: &[String]) {
     let more = if users.len() > NAMES_MAX { ", …" } else { "" };
     note(format_args!(
         "etcd does not reveal passwords, so these users have none in Quorate: {}{more}. Set each with `quorate user \
-         passwd NAME`, unless a certificate names the user. The import does not run `quorate auth enable`",
+         passwd NAME`, unless a certificate names the user",
         users[..users.len().min(NAMES_MAX)].join(", ")
     ));
 }
