@@ -2,7 +2,7 @@
 # Compares both builds of Quorate with etcd, ZooKeeper and NATS. Needs Go, Java and Maven.
 
 NATS_RELEASE=2.15.4
-ZOOKEEPER_RELEASE=3.9.6
+ZOOKEEPER_RELEASE=3.10.0
 NATS_DIR=$PWD/target/bench/nats-$NATS_RELEASE
 ZOOKEEPER_DIR=$PWD/target/bench/zookeeper-$ZOOKEEPER_RELEASE
 PACKAGED_BIN=${PACKAGED_BIN:-${CARGO_TARGET_DIR:-target}/optimized/quorate}
