@@ -35,7 +35,10 @@ use quorate_backup::Location;
 use quorate_common::tls::TlsFiles;
 use quorate_store::log;
 use quorate_telemetry::trace;
-use quorate_types::{Error, Limits, NodeId, StartCause, input::Address};
+use quorate_types::{
+    Error, Limits, NodeId, StartCause,
+    input::{Address, duration_field},
+};
 use serde::{Deserialize, Serialize};
 
 pub use self::{addresses::Port, discovery::discover};
@@ -143,7 +146,7 @@ pub struct Config {
     pub peer_network_trusted: bool,
 
     /// How long a token that this member issues is valid. Clients log in again by themselves. Default: 5 min.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub token_ttl: Duration,
     /// File to which this member appends a line of JSON for each login, refused call and administrative call of
     /// its clients. If empty, there is none. The file is created again when it has been moved away.
@@ -166,28 +169,28 @@ pub struct Config {
     /// With the default timeouts, a write or a follower's linearizable read can take a second round trip once the
     /// leader's round trip to a majority exceeds 150 ms. Above 280 ms, all lease reads fail. Above about 330 ms,
     /// writes fail, unless a closer member can lead. Slow disks count too, because an election takes about five fsyncs.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub heartbeat: Duration,
     /// Lower bound of the random election timeout. Before it campaigns, a follower waits for
     /// `election_timeout_max`, so that its leader's lease has expired, and then for a random time between the
     /// two bounds. Must be at least three times `heartbeat`. Default: 150 ms.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub election_timeout_min: Duration,
     /// Upper bound of the random election timeout. This is also how long this member refuses to vote for
     /// another candidate after a message from its leader. The leader's lease is bounded by the smallest value
     /// of this setting among the members (docs/runbook.md, "Change the timeouts"). Default: 350 ms.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub election_timeout_max: Duration,
     /// Maximum difference between the clock rates of two members, as a fraction. Lease reads are
     /// linearizable only while this holds. A larger value shortens the lease. Default: 0.05.
     pub clock_drift_max: f64,
     /// Margin subtracted from the lease. It allows for scheduling delays and timer granularity.
     /// Default: 50 ms.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub lease_margin: Duration,
     /// Interval at which this member obtains a new staleness bound, for reads at
     /// [`Level::Bounded`](quorate_types::Level::Bounded). Default: 100 ms.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub staleness_interval: Duration,
     /// Whether this member answers reads at [`Level::Lease`](quorate_types::Level::Lease) and
     /// [`Level::LeaseOrIndex`](quorate_types::Level::LeaseOrIndex) without asking the leader. Every write in the
@@ -195,17 +198,17 @@ pub struct Config {
     pub local_reads: bool,
 
     /// Timeout for requests that do not specify one. Default: 5 s.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub default_timeout: Duration,
     /// Maximum request timeout. Longer timeouts are capped at this value. Default: 60 s.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub timeout_max: Duration,
     /// Timeout for a graceful shutdown, which hands over leadership and drains requests. Default: 5 s.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub shutdown_timeout: Duration,
     /// How long an etcd client's watch with `progress_notify` is idle before it reports its progress.
     /// Default: 10 min, as in etcd.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub watch_progress_interval: Duration,
 
     /// A snapshot is taken once the log has grown by this many bytes since the last one, or by the
@@ -218,13 +221,13 @@ pub struct Config {
     ///
     /// In a `Config`, one hour counts as the default. `quorate serve` treats an explicit `1h` that way only together
     /// with a `history_kept_min` of `10s`.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub history_kept: Duration,
     /// How much history is kept even if a full index or disk then refuses writes. Older history is compacted early to
     /// make room. Default: all of `history_kept` if that was changed, and otherwise 10 s.
     ///
     /// It must not exceed `history_kept`, unless that is 0. The leader logs a warning when it compacts early.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field::optional")]
     pub history_kept_min: Option<Duration>,
     /// Number of log entries to keep after a snapshot, so that a slow follower does not need to
     /// install the snapshot. Default: 10,000.
@@ -260,7 +263,7 @@ pub struct Config {
     /// Cloud Storage or Azure.
     pub backup_to: String,
     /// Interval between periodic backups. Default: 1 h.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub backup_every: Duration,
     /// Number of periodic backups to keep. Those with the lowest revisions are deleted, but none while members report
     /// a conflict or different data. Backups of other clusters are never deleted. Default: 24.

@@ -71,6 +71,13 @@ def test_a_wrong_setting_is_named(tmp_path, setting):
         quorate.Node.start(tmp_path, **{setting: 1})
 
 
+def test_a_capital_m_is_not_read_as_months(tmp_path):
+    with pytest.raises(quorate.Invalid, match=r"setting backup_every.*minutes or months"):
+        quorate.Node.start(tmp_path, backup_every="30M")
+    with quorate.Node.start(tmp_path, backup_every="30m") as node:
+        node.ready()
+
+
 def test_a_failed_start_has_a_cause(node, tmp_path):
     def cause(data_dir, **settings):
         with pytest.raises(quorate.Invalid) as raised:

@@ -2,6 +2,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::input::duration_field;
+
 /// The maximum number of parts in one message: calls, operations, compares, guards and log entries. Limiting
 /// the message's size is not enough, because an empty part takes two bytes on the wire but 150 in memory.
 #[doc(hidden)]
@@ -74,10 +76,10 @@ pub struct Limits {
     pub guards_max: usize,
     /// The shortest time to live of a lease. It should outlast a few elections: otherwise a lease
     /// can expire before its client finds the new leader. Default: 500 ms.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub lease_ttl_min: Duration,
     /// The longest time to live of a lease. Default: 9,000,000,000 s, as in etcd.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "duration_field")]
     pub lease_ttl_max: Duration,
     /// The maximum number of leases in the cluster, including sessions. Above it, grants fail with
     /// [`Error::Overloaded`](crate::Error::Overloaded). A small member may reach

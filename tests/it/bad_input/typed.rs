@@ -84,14 +84,37 @@ fn printing_the_settings_that_all_members_share_only_warns() {
 }
 
 #[test]
-fn ignored_variables_months_and_an_empty_file_are_warned_about() {
+fn ignored_variables_and_an_empty_file_are_warned_about() {
     let empty = tempfile::NamedTempFile::new().unwrap();
     let mut command = cli::command();
-    command.args(["serve", "--print-config", "--backup-every", "30M"]).env("QUORATE_MEMBER", "1=a:1");
+    command.args(["serve", "--print-config"]).env("QUORATE_MEMBER", "1=a:1");
     command.arg("--config").arg(empty.path());
     let said = cli::finish(command).expect(0).stderr;
     assert!(said.contains("has no settings"), "{said}");
-    assert!(said.contains("did you mean QUORATE_MEMBERS?") && said.contains("M means months"), "{said}");
+    assert!(said.contains("did you mean QUORATE_MEMBERS?"), "{said}");
+}
+
+#[test]
+fn a_capital_m_is_not_read_as_months() {
+    let with_variable = |time| {
+        let mut command = cli::command();
+        command.args(["serve", "--print-config"]).env("QUORATE_BACKUP_EVERY", time);
+        cli::finish(command)
+    };
+    says(with_variable("30M"), 2, "minutes or months");
+    let printed = with_variable("30m").expect(0).stdout;
+    assert!(printed.contains("backup_every = \"30m\""), "{printed}");
+
+    for arguments in [
+        &["put", "k", "v", "--ttl", "30M"][..],
+        &["get", "k", "--timeout", "30M"],
+        &["lease", "grant", "--ttl", "30M"],
+        &["lock", "job", "--once-per", "1M", "--", "true"],
+        &["export", "--time", "30M ago"],
+        &["torture", "--duration", "5M"],
+    ] {
+        says(cli::run(arguments), 2, "minutes or months");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,6 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_types::{
     CallOptions, Consistency, Error, Evidence, Guard, Level, Revision, SessionSeq, WriteEvidence,
+    input::duration,
 };
 use tokio::time::{Instant, timeout_at};
 use tonic::{
@@ -206,7 +207,7 @@ fn consistency(text: &str) -> Result<Consistency, String> {
     for (name, value) in fields {
         match (name, &mut consistency.level) {
             ("max-age", Level::Bounded { max_age }) => {
-                let parsed = humantime::parse_duration(value);
+                let parsed = duration::parse(value);
                 *max_age = parsed.map_err(|why| format!("{CONSISTENCY}: max-age is {value:?}: {why}"))?;
             }
             ("min-revision", Level::Session { min_revision }) => *min_revision = number(CONSISTENCY, value)?,
@@ -277,6 +278,8 @@ mod tests {
         for value in ["fast", "bounded", "bounded; max-age=soon", "eventual; max-age=1s", "log; route=0"] {
             assert!(parse(&[(CONSISTENCY, value)]).is_err(), "{value}");
         }
+        assert!(parse(&[(CONSISTENCY, "bounded; max-age=5M")]).is_err());
+        assert!(parse(&[(CONSISTENCY, "bounded; max-age=5m")]).is_ok());
         assert!(parse(&[(SESSION, "x")]).is_err() && parse(&[(SESSION, "7; sequence=1")]).is_err());
         assert!(
             parse(&[(SESSION, "open"), (SESSION, "7; seq=1")]).is_err(),

@@ -3,10 +3,8 @@
 use std::{num::ParseIntError, time::Duration};
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use quorate_types::{
-    Level,
-    input::{self, level::ALIASES},
-};
+pub use quorate_types::input::duration::parse as duration;
+use quorate_types::{Level, input::level::ALIASES};
 
 use crate::note;
 
@@ -40,17 +38,6 @@ pub fn lease_id(text: &str) -> Result<u64, ParseIntError> {
     // Scripts that read JSON numbers as doubles add a `.0`. From 2^53, they may also have rounded the id.
     let exact = text.strip_suffix(".0").and_then(|whole| whole.parse().ok()).filter(|id| *id < 1 << 53);
     exact.map_or_else(|| text.parse(), Ok)
-}
-
-/// Parses a duration, and warns if it probably does not mean what its author thinks.
-///
-/// # Errors
-/// Fails with the cause and the remedy.
-pub fn duration(text: &str) -> Result<Duration, String> {
-    if let Some(doubt) = input::duration::doubt(text) {
-        note(doubt);
-    }
-    input::duration::parse(text)
 }
 
 /// Parses a duration and rejects zero.

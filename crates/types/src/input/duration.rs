@@ -1,6 +1,6 @@
 //! Durations such as `500ms`, `1.5s` and `1h30m`.
 
-use std::time::Duration;
+use std::{iter, time::Duration};
 
 use humantime_serde::re::humantime::{DurationError, parse_duration};
 
@@ -8,11 +8,12 @@ use super::unquote;
 
 const FORM: &str = "write a number and a unit (ms, s, m, h or d), such as 500ms, 1.5s or 1h30m";
 
-/// Parses a duration. Units may be in either case, except that `M` alone means months: see [`doubt`].
+/// Parses a duration. Units may be in either case.
 ///
 /// # Errors
 /// Fails with the cause and the remedy. A number without a unit is refused, except 0: etcd's options mean
-/// milliseconds, seconds or hours by it.
+/// milliseconds, seconds or hours by it. So is the unit `M`, which could mean minutes or months, except in a form such
+/// as `1H30M`.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let text = unquote(text);
     // `humantime` would read `1 30m` as 130 minutes.
@@ -24,7 +25,12 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     {
         return Err(format!("{text:?} has a space between digits: {FORM}"));
     }
+
     let parsed = parse_duration(text).or_else(|_| parse_duration(&respelled(text)));
+    if parsed.is_ok() && has_ambiguous_unit(text) {
+        return Err(format!("in {text}, M could mean minutes or months: write m for minutes, or months"));
+    }
+
     parsed.map_err(|error| match error {
         _ if text.starts_with('-') => "a duration cannot be negative".to_owned(),
         _ if text.bytes().all(|b| b.is_ascii_digit() || b == b'.') && text.parse::<f64>().is_ok() => {
@@ -38,14 +44,11 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     })
 }
 
-/// Returns a warning if `text` is valid, but probably does not mean what its author thinks.
-pub fn doubt(text: &str) -> Option<String> {
-    let text = unquote(text);
-    let has_months = parse_duration(text).is_ok() && text.contains('M');
-    has_months.then(|| {
-        let (minutes, months) = (text.replace('M', "m"), text.replace('M', "months"));
-        format!("in {text}, M means months: write {minutes} for minutes, or {months} to keep it")
-    })
+/// Whether `text` has the unit `M` anywhere but directly after `H`. `humantime` would read it as months.
+fn has_ambiguous_unit(text: &str) -> bool {
+    let units = text.split(|c: char| !c.is_alphabetic()).filter(|unit| !unit.is_empty());
+    let previous = iter::once("").chain(units.clone());
+    units.zip(previous).any(|(unit, previous)| unit == "M" && previous != "H")
 }
 
 /// Rewrites the forms that `humantime` does not know: capitals, Greek mu, a sign, and `.5`.

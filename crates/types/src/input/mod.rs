@@ -6,6 +6,8 @@
 mod address;
 pub mod duration;
 #[doc(hidden)]
+pub mod duration_field;
+#[doc(hidden)]
 pub mod level;
 pub mod text;
 

@@ -54,11 +54,31 @@ fn durations_are_read_as_people_write_them() {
     for (typed, ms) in [("1h30m", 5_400_000), ("1H30M", 5_400_000), ("1.5s", 1500), (".5s", 500), ("5MS", 5)]
     {
         assert_eq!(duration::parse(typed), Ok(Duration::from_millis(ms)), "{typed}");
-        assert_eq!(duration::doubt(typed), None, "{typed}");
     }
     for (typed, cause) in [("30", "30s"), ("-1s", "negative"), ("3x", "not a unit"), ("1,5s", "1.5s")] {
         assert!(duration::parse(typed).unwrap_err().contains(cause), "{typed}");
     }
-    assert_eq!(duration::parse("30M"), duration::parse("30months"));
-    assert!(duration::doubt("30M").unwrap().contains("30m for minutes"));
+}
+
+#[test]
+fn a_capital_m_is_refused_unless_it_follows_hours() {
+    for typed in ["30M", "30 M", "'30M'", "+30M", ".5M", "1.5M", "1h30M", "1y6M", "1Y6M", "1D30M", "1H5M 2M"]
+    {
+        assert!(duration::parse(typed).unwrap_err().contains("minutes or months"), "{typed}");
+    }
+
+    let equals =
+        [("30MIN", "30m"), ("30Min", "30m"), ("1H 30M", "90m"), ("5MS", "5ms"), ("2MONTHS", "2months")];
+    for (typed, meant) in equals {
+        assert_eq!(duration::parse(typed).unwrap(), duration::parse(meant).unwrap(), "{typed}");
+    }
+}
+
+#[test]
+fn a_printed_duration_reads_back() {
+    for typed in ["0", "1ms", "30m", "1month", "30months", "285years 2months 9days 12h 52m 48s", "1500ns"] {
+        let time = duration::parse(typed).unwrap();
+        let printed = humantime_serde::re::humantime::format_duration(time).to_string();
+        assert_eq!(duration::parse(&printed), Ok(time), "{printed}");
+    }
 }

@@ -55,16 +55,6 @@ fn parse<T: serde::de::DeserializeOwned>(text: String) -> Result<T, Mistake> {
     toml::from_str(&text).map_err(|error| explain(&text, &error))
 }
 
-/// Returns a warning for each time in `settings` that may not mean what was intended.
-pub(super) fn doubts(settings: &Table) -> Vec<String> {
-    let defaults = defaults();
-    let limits = settings.get("limits").and_then(Value::as_table).into_iter().flatten();
-    let times = settings.iter().chain(limits).filter(|(key, _)| defaults.get(*key).is_some_and(is_time));
-    times
-        .filter_map(|(key, value)| Some(format!("{key}: {}", input::duration::doubt(value.as_str()?)?)))
-        .collect()
-}
-
 /// Returns the default of each setting, the limits included. It shows the setting's type.
 fn defaults() -> Table {
     let mut config = Config::default();

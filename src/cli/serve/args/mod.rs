@@ -423,14 +423,9 @@ fn table<T: Serialize, S: Serializer>(lists: &[PerMember<T>], serializer: S) -> 
         .collect_map(lists.iter().flat_map(|list| list.iter()).map(|(id, value)| (id.to_string(), value)))
 }
 
-/// Validates a duration, and returns it as the configuration file has it. A doubtful one stays as it was typed,
-/// for the warning.
+/// Validates a duration, and returns it as the configuration file has it.
 fn duration(text: &str) -> Result<String, String> {
-    let time = input::duration::parse(text)?;
-    Ok(match input::duration::doubt(text) {
-        Some(_) => input::unquote(text).to_owned(),
-        None => humantime::format_duration(time).to_string(),
-    })
+    input::duration::parse(text).map(|time| humantime::format_duration(time).to_string())
 }
 
 fn log_store(text: &str) -> Result<log::Kind, &'static str> {
@@ -487,7 +482,7 @@ impl ConfigArgs {
         // A template that has failed leaves an empty file, and the member would run alone.
         let empty = self.file.as_ref().filter(|_| table.is_empty());
         let empty = empty.map(|path| format!("configuration file {} has no settings", path.display()));
-        let mut doubts = Vec::from_iter(empty);
+        let doubts = Vec::from_iter(empty);
         let mut seen = BTreeSet::new();
         // Reject duplicates, because there is no way to tell which address was meant.
         if let Some((id, _)) =
@@ -516,7 +511,6 @@ impl ConfigArgs {
         let merged = toml::to_string(&table).map_err(|error| fail(&error))?;
         let mut config: Config = toml::from_str(&merged).map_err(|error| fail(&error.message()))?;
         complete(&mut config, table.get("limits").and_then(|limits| limits.get("value_bytes_max")).is_some());
-        doubts.extend(file::doubts(&table));
         Ok((config, table, doubts))
     }
 }

@@ -191,3 +191,39 @@ fn a_mistake_in_json_names_its_setting_once_and_no_line() {
     assert!(said.starts_with("setting shutdown_timeout: ") && !said.contains("line 1"), "{said}");
     assert_eq!(said.matches("shutdown_timeout").count(), 1, "{said}");
 }
+
+#[test]
+fn every_duration_refuses_a_capital_m_in_every_source() {
+    let config = Config { history_kept_min: Some(Duration::from_secs(1)), ..Config::default() };
+    let defaults = toml::Table::try_from(config).expect("a table");
+    let limits = defaults["limits"].as_table().expect("a table");
+
+    let settings = defaults.iter().map(|it| (false, it)).chain(limits.iter().map(|it| (true, it)));
+    let is_time =
+        |default: &toml::Value| default.as_str().is_some_and(|it| input::duration::parse(it).is_ok());
+    let times = Vec::from_iter(settings.filter(|(_, (_, default))| is_time(default)));
+    assert!(times.len() >= 14, "{times:?}");
+
+    for (is_limit, (name, _)) in times {
+        let read = |time: &str| {
+            let alone = serde_json::json!({ name: time });
+            let json = if is_limit { serde_json::json!({ "limits": alone }) } else { alone };
+            let file = file(&toml::to_string(&json).expect("TOML"));
+            [
+                load(&[&format!("--{}", name.replace('_', "-")), time]),
+                load(&["--config", file.path().to_str().expect("UTF-8")]),
+                config_from_json(&json.to_string()),
+                serde_json::from_value::<Config>(json).map_err(|error| error.to_string()),
+            ]
+        };
+
+        for refused in read("30M") {
+            assert!(refused.expect_err(name).contains("minutes or months"), "{name}");
+        }
+        for accepted in ["30m", "30months", "1H30M"].into_iter().flat_map(read) {
+            let config = accepted.expect(name);
+            let printed = toml::to_string(&config).expect("TOML");
+            assert_eq!(toml::from_str::<Config>(&printed).expect(name), config);
+        }
+    }
+}
