@@ -251,6 +251,26 @@ async fn an_interrupted_job_that_exits_with_0_is_said_to_run_again() {
 }
 
 #[tokio::test]
+async fn a_zone_that_is_mounted_over_the_file_of_utc_is_not_read_as_utc() {
+    let jobs = Jobs::new().await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let (link, target) = (dir.path().join("localtime"), dir.path().join("zoneinfo/UTC"));
+
+    // A TZif file without transitions: the header, its six counts, one offset, and that offset's name.
+    let counts = [0, 0, 0, 0, 1, 4].map(u32::to_be_bytes).concat();
+    let zone = [&b"TZif"[..], &[0; 16], &counts, &(-5 * 3600_i32).to_be_bytes(), b"\0\0EST\0"].concat();
+    fs::create_dir(dir.path().join("zoneinfo")).expect("a directory");
+    fs::write(&target, zone).expect("a file");
+    std::os::unix::fs::symlink(&target, &link).expect("a link");
+
+    let mut command = quorate(&jobs.cluster, &["lock", "job", "--once-per", "1d", "--", "true"]);
+    command.env("TZ", &link);
+    finish(command).expect(0);
+    let record = jobs.cluster.cli(&["get", "job.last-run"]).expect(0).stdout;
+    assert!(record.contains("-05:00"), "{record}");
+}
+
+#[tokio::test]
 async fn a_day_is_that_of_the_host_and_a_wrong_clock_is_an_error() {
     needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
