@@ -1,16 +1,12 @@
 //! Connects to S3, Google Cloud Storage and Azure, in a build with the feature `cloud`.
 
 #[cfg(feature = "cloud")]
-use super::Object;
+use super::{Ignored, Object};
 
 /// The timeout for uploading one part, in which a link of 28 KiB per second carries 16 MiB. Other requests keep
 /// the 30 s of `object_store`.
 #[cfg(feature = "cloud")]
 const UPLOAD_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(600);
-
-/// Variables that users of AWS's tools expect to work, and that `object_store` does not read.
-#[cfg(feature = "cloud")]
-const IGNORED_BY_S3: [&str; 2] = ["AWS_PROFILE", "AWS_CA_BUNDLE"];
 
 /// Returns the object at `url`. Does not access the network.
 #[cfg(feature = "cloud")]
@@ -60,10 +56,8 @@ pub(super) fn open_with(url: &str, variables: &[(String, String)]) -> Result<Obj
             _ => Err("not the URL of an object store".to_owned()),
         }
     };
-    let is_ignored = |ignored: &&str| {
-        scheme == ObjectStoreScheme::AmazonS3 && variables.iter().any(|(name, _)| name == ignored)
-    };
-    let ignored = IGNORED_BY_S3.into_iter().filter(is_ignored).collect();
+    let ignored =
+        if scheme == ObjectStoreScheme::AmazonS3 { Ignored::by_s3(variables) } else { Ignored::default() };
     Ok(Object { store: connect(None)?, uploads: connect(Some(UPLOAD_TIME_MAX))?, path, ignored })
 }
 

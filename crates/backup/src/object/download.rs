@@ -26,7 +26,7 @@ pub struct Download {
 impl Download {
     /// Prepares to read the current version of `object`.
     pub async fn of(object: Object) -> io::Result<Download> {
-        let version = object.store.head(&object.path).await.map_err(read_error)?;
+        let version = object.store()?.head(&object.path).await.map_err(read_error)?;
         Ok(Download { object, version, position: 0 })
     }
 
@@ -51,7 +51,7 @@ impl Download {
     async fn receive_range(&self, part: &mut BytesMut) -> io::Result<()> {
         let range = self.position..self.version.size.min(self.position + RANGE_BYTES);
         let options = GetOptions { range: Some(range.into()), ..GetOptions::default() };
-        let response = self.object.store.get_opts(&self.object.path, options).await.map_err(read_error)?;
+        let response = self.object.store()?.get_opts(&self.object.path, options).await.map_err(read_error)?;
         if !is_same_version(&response.meta, &self.version) {
             return Err(io::Error::other("it was replaced while it was being read: run the command again"));
         }

@@ -2,6 +2,7 @@
 
 pub mod cloud;
 mod download;
+mod ignored;
 mod upload;
 
 use std::{io, sync::Arc};
@@ -12,6 +13,7 @@ use object_store::{
     path::{DELIMITER, Path},
 };
 
+use self::ignored::Ignored;
 pub use self::{download::Download, upload::Upload};
 
 /// An object store that can list the names with a given beginning.
@@ -26,8 +28,7 @@ pub struct Object {
     /// A second client for the store, with longer timeouts for large requests.
     uploads: Arc<dyn ListingStore>,
     path: Path,
-    /// The variables that are set, and that only the vendor's own tools read.
-    ignored: Vec<&'static str>,
+    ignored: Ignored,
 }
 
 impl Object {
@@ -36,15 +37,19 @@ impl Object {
         Object { path: self.path.clone().join(name), ..self.clone() }
     }
 
-    /// Adds the ignored variables to an error, because they may be its cause. A store that says that an object is
-    /// missing has accepted the connection and the credentials.
+    /// Adds an ignored variable to an error that it may have caused.
     pub fn explain(&self, error: io::Error) -> io::Error {
-        if self.ignored.is_empty() || error.kind() == io::ErrorKind::NotFound {
-            return error;
-        }
-        let ignored = self.ignored.join(" and ");
-        let text = format!("{error}. Quorate ignores {ignored} (docs/runbook.md, \"Back up to S3\")");
-        io::Error::new(error.kind(), text)
+        self.ignored.explain(error)
+    }
+
+    /// Returns the client for all requests but uploads, unless it would use the wrong credentials.
+    fn store(&self) -> io::Result<&dyn ListingStore> {
+        self.ignored.check().map(|()| &*self.store)
+    }
+
+    /// Like [`Object::store`], for uploads.
+    fn uploads(&self) -> io::Result<&dyn ListingStore> {
+        self.ignored.check().map(|()| &*self.uploads)
     }
 
     /// Returns the names in this directory that begin with `prefix`. The store selects them, because a list
@@ -55,7 +60,7 @@ impl Object {
         loop {
             let delimiter = Some(DELIMITER.into());
             let options = PaginatedListOptions { delimiter, page_token, ..Default::default() };
-            let page = self.store.list_paginated(Some(prefix.as_ref()), options).await?;
+            let page = self.store()?.list_paginated(Some(prefix.as_ref()), options).await?;
             let objects = page.result.objects.iter();
             names.extend(objects.filter_map(|object| object.location.filename().map(str::to_owned)));
             page_token = page.page_token.filter(|token| !token.is_empty());
@@ -67,7 +72,7 @@ impl Object {
 
     /// Creates a small object. Returns false if it already exists.
     pub async fn create(&self, content: String) -> io::Result<bool> {
-        match self.store.put_opts(&self.path, content.into(), PutMode::Create.into()).await {
+        match self.store()?.put_opts(&self.path, content.into(), PutMode::Create.into()).await {
             Ok(_) => Ok(true),
             Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
             Err(error) => Err(error.into()),
@@ -75,7 +80,7 @@ impl Object {
     }
 
     pub async fn delete(&self) -> io::Result<()> {
-        Ok(self.store.delete(&self.path).await?)
+        Ok(self.store()?.delete(&self.path).await?)
     }
 }
 

@@ -71,7 +71,21 @@ async fn a_variable_sets_the_timeout() {
 }
 
 #[tokio::test]
-async fn an_error_names_the_ignored_variables() {
-    let denied = object(&[("AWS_PROFILE", "backups")]).await.names("").await.expect_err("no permission");
-    assert!(denied.to_string().contains("ignores AWS_PROFILE (docs"), "{denied}");
+async fn an_error_names_the_ignored_ca_bundle() {
+    let denied = object(&[("AWS_CA_BUNDLE", "ca.pem")]).await.names("").await.expect_err("no permission");
+    assert!(denied.to_string().contains("ignores AWS_CA_BUNDLE (docs"), "{denied}");
+}
+
+#[tokio::test]
+async fn a_profile_needs_keys() {
+    let profile = ("AWS_PROFILE", "backups");
+    upload(object(&[profile]).await).await.expect("an upload");
+
+    // The location is valid, so a member starts with it.
+    let local = "http://127.0.0.1:1";
+    let variables = [profile, ("AWS_ENDPOINT_URL", local), ("AWS_METADATA_ENDPOINT", local)];
+    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let without_keys = cloud::open_with("s3://bucket/backup", &variables).expect("a client");
+    let refused = without_keys.names("").await.expect_err("no keys");
+    assert!(refused.to_string().contains("AWS_PROFILE is set"), "{refused}");
 }

@@ -144,7 +144,7 @@ fn bucket() -> (Arc<Bucket>, Location) {
     let bucket =
         Arc::new(Bucket { objects, response_bytes_max, uploads: Arc::default(), part_seconds: 0.into() });
     let (store, uploads) = (bucket.clone(), bucket.clone());
-    let place = Place::Object(Object { store, uploads, path: "backups".into(), ignored: Vec::new() });
+    let place = Place::Object(Object { store, uploads, path: "backups".into(), ignored: Ignored::default() });
     (bucket, Location { place, shown: "s3://bucket/backups".to_owned() })
 }
 
@@ -264,4 +264,46 @@ async fn a_backup_keeps_being_read_during_a_slow_upload() {
     }
     let (_, saved) = read(open(&file).await, u64::MAX).await.expect("the object");
     assert!(saved == sent);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_profile_without_keys_fails_every_access() {
+    let [profile, id, secret] = ["AWS_PROFILE=backups", "AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b"];
+    let cases: [(&[&str], bool); 8] = [
+        (&[profile], true),
+        (&[profile, id], true),
+        (&[profile, "AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY="], true),
+        (&[profile, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=/role"], true),
+        (&[profile, id, secret], false),
+        (&["AWS_PROFILE="], false),
+        (&["AWS_CA_BUNDLE=ca.pem"], false),
+        (&[], false),
+    ];
+
+    for (variables, is_refused) in cases {
+        let pairs = variables.iter().filter_map(|line| line.split_once('='));
+        let pairs = Vec::from_iter(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let (_, mut directory) = bucket();
+        let Place::Object(object) = &mut directory.place else { unreachable!() };
+        object.ignored = Ignored::by_s3(&pairs);
+
+        let file = directory.file("backup");
+        let source = file.clone();
+        let outcomes = [
+            file.create("content".to_owned()).await.map(drop),
+            directory.names("").await.map(drop),
+            blocking(move || BackupReader::open(&source).map(drop)).await.expect("no panic"),
+            Sink::create(&file).await.map(drop),
+            file.delete().await,
+        ];
+        for outcome in outcomes {
+            assert_eq!(outcome.is_err(), is_refused, "{variables:?}: {outcome:?}");
+            // The schedule would pass over a denied listing.
+            assert!(
+                outcome
+                    .err()
+                    .is_none_or(|error| !error.is_denied() && error.to_string().contains("AWS_PROFILE"))
+            );
+        }
+    }
 }

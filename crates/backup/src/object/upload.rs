@@ -12,7 +12,7 @@ pub struct Upload(Box<dyn MultipartUpload>);
 
 impl Upload {
     pub async fn begin(object: &Object) -> io::Result<Upload> {
-        Ok(Upload(object.uploads.put_multipart(&object.path).await?))
+        Ok(Upload(object.uploads()?.put_multipart(&object.path).await?))
     }
 
     pub async fn put(&mut self, part: Bytes) -> io::Result<()> {
