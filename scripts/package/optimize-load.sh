@@ -49,7 +49,8 @@ heavy_load() {
 
 maintenance() {
     quorate backup save - >/dev/null
-    quorate del --prefix bench/ --timeout 60s
+    # A benchmark's locks can outlast it.
+    quorate del --prefix bench/ --force --timeout 60s
     quorate compact "$(quorate put last 1 -o json | grep -oE '"revision": ?[0-9]+' | tr -dc 0-9)"
     quorate cluster restart leader
     bench mixed --retry

@@ -46,6 +46,10 @@ pub(super) const DEL: &str = "\
 Exit code 1 if no key was deleted. `quorate undo` reverts a deletion while the cluster keeps its history. After \
 deleting a range, `del` warns if the cluster is so full that it may discard that history within seconds.
 
+If a range contains a lock or an election, `del` names it, deletes nothing and exits with 2, unless you pass --force. This check \
+needs the permission to read the whole range, and is skipped without it. While other clients keep adding keys to a range that has \
+leases, the check can miss a lock that is taken just before the delete, and `del` then warns.
+
 A range that is too large for one write is deleted in several revisions, with a warning. Other clients can see and change \
 the remaining keys in the meantime. `del` prints exactly its own revisions, even if it fails or is interrupted. With \
 --prev-kv, such a range is rejected instead.

@@ -1,5 +1,7 @@
 //! `del` splits a range that is too large for one write. Log format 2 has a limit that a test can reach.
 
+use quorate_client::api::LeaseApi;
+use quorate_types::{CallOptions, Grant, KeyRange};
 use serde_json::Value;
 
 use super::{
@@ -7,7 +9,7 @@ use super::{
     members::Members,
     release::{Release, WAL},
 };
-use crate::support::cli;
+use crate::support::{NEVER, cli, load::put_many};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_split_delete_prints_the_revisions_that_undo_it() {
@@ -26,4 +28,36 @@ async fn a_split_delete_prints_the_revisions_that_undo_it() {
 
     let undone = run(&["undo", deleted["revisions"].as_str().unwrap(), BULK, "--prefix"]);
     assert_eq!(undone["restored"], 10_050);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_split_delete_finds_a_lock_before_its_first_batch() {
+    let mut members = Members::of(&Release::second(), WAL);
+    members.start(&[]).await;
+    let client = members.client(1);
+    let del = |options: &[&str]| {
+        let arguments =
+            ["del", "many/", "--prefix", "--endpoints", members.client_addr(1), "--timeout", "30s"];
+        cli::run(&[&arguments, options].concat())
+    };
+    let count = async || client.range(KeyRange::prefix("many/")).count().await.unwrap();
+
+    let grant = Grant { id: 0, ttl: NEVER, session: false };
+    let lease = client.grant(grant, CallOptions::default()).await.unwrap().result.id;
+    let entry = format!("many/~job/{lease:016x}x");
+
+    // The second range is too large even for a compare.
+    for (keys, is_forced) in [(10_050, true), (100_050, false)] {
+        put_many(&client, "many/", keys, 0).await;
+        client.put(entry.clone(), "").lease(lease).await.unwrap();
+        assert!(del(&[]).expect(2).stderr.contains(r#"the lock "many/~job""#));
+        assert_eq!(count().await, keys as u64 + 1);
+
+        if !is_forced {
+            client.delete(entry.clone()).await.unwrap();
+        }
+        let deleted = del(if is_forced { &["--force"] } else { &[] }).expect(0);
+        assert!(deleted.stderr.contains("more than 10000 keys"), "{deleted:?}");
+        assert_eq!(count().await, 0);
+    }
 }

@@ -128,6 +128,9 @@ pub struct DelArgs {
     /// Print the deleted key-value pairs.
     #[arg(long)]
     pub prev_kv: bool,
+    /// Delete a range even if it contains locks or elections. Their holders lose them.
+    #[arg(long)]
+    pub force: bool,
     #[command(flatten)]
     pub guards: GuardArgs,
 }

@@ -264,7 +264,7 @@ async fn the_watchdog_watches_the_lock_with_the_credentials_of_the_holder() {
     let lock = || quorate(&jobs.cluster, &jobs.arguments(&PATIENT, IGNORES_SIGTERM));
     let kill_and_break = async |holder: Holder, root: &str| {
         holder.signal(Signal::KILL);
-        jobs.cluster.cli(&["del", "job/", "--prefix", "--user", root]).expect(0);
+        jobs.cluster.cli(&["del", "job/", "--prefix", "--force", "--user", root]).expect(0);
         holder.job_ends().await;
     };
     let mut with_token = lock();

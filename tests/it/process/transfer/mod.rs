@@ -2,6 +2,7 @@
 //! `quorate-commands`.
 
 mod costs;
+mod del_locks;
 mod history;
 mod undo;
 mod undo_interrupted;

@@ -97,7 +97,7 @@ async fn entries_of_locks_are_neither_written_nor_deleted_and_are_no_failure() {
     );
     assert_eq!(keys(&cluster, &["--keys-only"]).lines().count(), 2);
 
-    let deletion = write(&cluster, &["del", "app/", "--prefix"]);
+    let deletion = write(&cluster, &["del", "app/", "--prefix", "--force"]);
     assert_eq!(undo(&cluster, &deletion, &[]).expect(0).stdout.matches("left-out").count(), 2);
     assert_eq!(keys(&cluster, &[]), "");
 }

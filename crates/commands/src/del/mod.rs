@@ -1,5 +1,7 @@
 //! `del`. A range that is too large for one write is deleted in batches.
 
+mod locks;
+
 use std::{process::ExitCode, time::Duration};
 
 use futures::future::select_ok;
@@ -10,6 +12,7 @@ use quorate_types::{
 use serde::Serialize;
 use serde_json::json;
 
+use self::locks::Deleter;
 use crate::{
     Context, Failure,
     args::DelArgs,
@@ -33,14 +36,14 @@ struct SplitObject<'a> {
 
 pub(super) async fn del(context: &mut Context<'_>, args: DelArgs) -> Result<ExitCode, Failure> {
     let delete = Delete { keys: args.keys.range(), prev_kv: args.prev_kv };
-    let options = context.guarded(args.guards);
     let is_range = delete.keys.single().is_none();
+    let mut deleter = Deleter::new(context, args.guards, is_range && !args.force);
 
-    let deleted = match context.client.delete_with(delete.clone(), options.clone()).await {
+    let deleted = match deleter.delete(&delete).await {
         Err(error @ Error::TooLarge { limit, .. })
             if error.limit() == Some(Limit::KeysDeleted) && !delete.prev_kv =>
         {
-            split(context, delete.keys, options, limit).await?
+            split(context, delete.keys, deleter, limit).await?
         }
         answer => print_whole(context, answer?)?,
     };
@@ -81,13 +84,13 @@ fn print_whole(context: &mut Context<'_>, answer: WriteAnswer<DeleteResult>) -> 
 async fn split(
     context: &mut Context<'_>,
     keys: KeyRange,
-    options: CallOptions,
+    deleter: Deleter,
     limit: u64,
 ) -> Result<u64, Failure> {
     note(format_args!("more than {limit} keys: deleting them in several revisions"));
 
     let interrupt = Interrupt::default();
-    let mut batches = Batches { options, deleted: 0, written: Written::default() };
+    let mut batches = Batches { deleter, deleted: 0, written: Written::default() };
     let outcome = interrupt.run(batches.delete_all(context, keys, limit, &interrupt)).await;
 
     let Batches { deleted, written, .. } = batches;
@@ -111,7 +114,7 @@ async fn split(
 
 /// The state of a delete that is split.
 struct Batches {
-    options: CallOptions,
+    deleter: Deleter,
     deleted: u64,
     written: Written,
 }
@@ -130,19 +133,15 @@ impl Batches {
             let batch = Batch::read(context, &rest, limit / 2).await?;
             interrupt.check()?;
 
-            let answer = self.delete(context, batch.keys).await?;
+            let answer = self.delete(batch.keys).await?;
             let Some(next) = batch.rest else { return Ok(answer) };
             rest = next;
         }
     }
 
-    async fn delete(
-        &mut self,
-        context: &Context<'_>,
-        keys: KeyRange,
-    ) -> Result<WriteAnswer<DeleteResult>, Error> {
-        let delete = context.client.delete_with(Delete { keys, prev_kv: false }, self.options.clone());
-        let answer = self.written.track(delete).await?;
+    async fn delete(&mut self, keys: KeyRange) -> Result<WriteAnswer<DeleteResult>, Error> {
+        let delete = Delete { keys, prev_kv: false };
+        let answer = self.written.track(self.deleter.delete(&delete)).await?;
 
         // A delete that finds no key creates no revision. Its header has that of another client's write.
         if answer.result.deleted > 0 {
