@@ -105,8 +105,9 @@ error. Exit code 3 if the next event to deliver has \
 been compacted, or if the cluster was rebuilt. With a stored revision, also pass --cluster-id.
 
 COMMAND gets QUORATE_WATCH_EVENT_TYPE (put or delete), QUORATE_WATCH_KEY, QUORATE_WATCH_VALUE and \
-QUORATE_WATCH_REVISION in its environment, and the value on standard input. A value above 64 KiB \
-or with a zero byte is passed on standard input only. If a command fails, the watch reports it \
+QUORATE_WATCH_REVISION in its environment, and the value on standard input. If a key or value is above 64 KiB \
+or has a zero byte, it does not fit into a variable, so `watch` exits with 2 before it runs COMMAND for that event. To accept such events, \
+leave the variable out with --no-env-key or --no-env-value. If a command fails, the watch reports it \
 and continues. On a signal, a running command gets SIGTERM, then SIGKILL after 10 s or on a \
 second signal.
 
@@ -115,7 +116,8 @@ Examples:
   quorate watch users/ --prefix --prev-kv -o json
   quorate watch users/ --prefix --from-revision 1200 --no-delete
   quorate watch '' --prefix --progress 10s -o json
-  quorate watch config/ --prefix -- sh -c 'echo \"$QUORATE_WATCH_KEY\" changed'";
+  quorate watch config/ --prefix -- sh -c 'echo \"$QUORATE_WATCH_KEY\" changed'
+  quorate watch allowlist --no-env-value -- sh -c 'cat >allowlist.txt'";
 
 pub(super) const LEASE: &str = "\
 A lease expires when it has not been renewed for its time to live. Its keys are then deleted, in one revision unless \

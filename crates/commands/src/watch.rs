@@ -1,7 +1,7 @@
 //! `watch`: prints each change to the watched keys, or runs a command for it.
 
 use std::{
-    ffi::{OsStr, OsString},
+    ffi::OsStr,
     io::{self, Write},
     os::unix::ffi::OsStrExt,
     process::{Command, ExitCode, ExitStatus, Stdio},
@@ -12,6 +12,7 @@ use futures::StreamExt;
 use quorate_client::api::{KvApi, WatchApi, WatchStream};
 use quorate_types::{
     CallOptions, Consistency, Error, FIRST_REVISION, Range, Revision, Watch, WatchEvent, WatchUpdate,
+    error::printable,
 };
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{task::spawn_blocking, time::sleep};
@@ -27,7 +28,7 @@ use super::{
 };
 
 /// Maximum size of a key or value in a command's environment, in bytes, because operating systems
-/// limit the environment. Standard input carries the whole value.
+/// limit the environment. A larger one ends the watch, unless its variable is turned off.
 const ENV_BYTES_MAX: usize = 64 << 10;
 
 /// The timeout of the read that finds the cluster's revision. It only serves a warning, and a watch needs no quorum.
@@ -83,7 +84,7 @@ async fn follow(
         match update {
             Some(Ok(WatchUpdate::Events { events, .. })) if !args.command.is_empty() => {
                 for event in events {
-                    if !run_command(&args.command, event, &mut signals).await? {
+                    if !run_command(args, event, &mut signals).await? {
                         return Ok(ExitCode::SUCCESS);
                     }
                 }
@@ -177,19 +178,14 @@ fn kind(event: &WatchEvent) -> &'static str {
 }
 
 /// Runs the command for one event and waits for it to exit. Returns false if a signal interrupted it.
-async fn run_command(
-    command: &[OsString],
-    event: WatchEvent,
-    signals: &mut Signals,
-) -> Result<bool, Failure> {
-    let [program, arguments @ ..] = command else { return Ok(true) };
+async fn run_command(args: &WatchArgs, event: WatchEvent, signals: &mut Signals) -> Result<bool, Failure> {
+    let [program, arguments @ ..] = &args.command[..] else { return Ok(true) };
     let failed = |why: io::Error| Failure::usage(format!("cannot run {}: {why}", program.display()));
-    let mut child = withhold(&mut Command::new(program))
-        .args(arguments)
-        .envs(environment(&event))
-        .stdin(Stdio::piped())
-        .spawn()
-        .map_err(failed)?;
+
+    let mut command = Command::new(program);
+    set_variables(&mut command, &event, args)?;
+    let mut child = withhold(&mut command).args(arguments).stdin(Stdio::piped()).spawn().map_err(failed)?;
+
     let pid = Pid::from_child(&child);
     let value = event.kv.value;
     let mut exit = spawn_blocking(move || -> io::Result<ExitStatus> {
@@ -226,52 +222,45 @@ async fn run_command(
     Ok(!interrupted)
 }
 
-/// Returns the environment of the command. Omits values that are too large or contain a zero byte.
-fn environment(event: &WatchEvent) -> Vec<(&'static str, OsString)> {
-    let bytes = |bytes: &[u8]| {
-        let fits = bytes.len() <= ENV_BYTES_MAX && !bytes.contains(&0);
-        fits.then(|| OsStr::from_bytes(bytes).to_owned())
-    };
-    let all = [
-        ("QUORATE_WATCH_EVENT_TYPE", Some(kind(event).into())),
-        ("QUORATE_WATCH_KEY", bytes(&event.kv.key)),
-        ("QUORATE_WATCH_VALUE", bytes(&event.kv.value)),
-        ("QUORATE_WATCH_REVISION", Some(event.kv.mod_revision.to_string().into())),
+/// Describes an event in the command's environment. Fails if the key or the value does not fit, because a shell would read a
+/// missing variable as an empty one.
+fn set_variables(command: &mut Command, event: &WatchEvent, args: &WatchArgs) -> Result<(), Failure> {
+    let revision = event.kv.mod_revision;
+    command.env("QUORATE_WATCH_EVENT_TYPE", kind(event));
+    command.env("QUORATE_WATCH_REVISION", revision.to_string());
+
+    let variables = [
+        ("QUORATE_WATCH_KEY", "key", &event.kv.key, args.no_env_key),
+        ("QUORATE_WATCH_VALUE", "value", &event.kv.value, args.no_env_value),
     ];
-    all.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+    for (name, part, bytes, is_omitted) in variables {
+        if is_omitted {
+            // An outer `watch` may have set the variable.
+            command.env_remove(name);
+        } else if let Some(why) = misfit(bytes) {
+            return Err(Failure::usage(format!(
+                "cannot set {name} for {} at revision {revision}: the {part} {why}. If the command does not need that \
+                 variable, continue with --no-env-{part} --from-revision {revision}",
+                printable(&event.kv.key)
+            )));
+        } else {
+            command.env(name, OsStr::from_bytes(bytes));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the reason why an environment variable cannot hold `bytes`, if there is one.
+fn misfit(bytes: &[u8]) -> Option<String> {
+    if bytes.len() > ENV_BYTES_MAX {
+        return Some(format!("has {} bytes, and the limit is {ENV_BYTES_MAX}", bytes.len()));
+    }
+    bytes.contains(&0).then(|| "contains a zero byte".to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_types::KeyValue;
-
-    #[test]
-    fn the_environment_omits_oversized_values_and_nul_bytes() {
-        let kv = |key: &'static [u8], value: Vec<u8>| KeyValue {
-            key: key.into(),
-            value: value.into(),
-            create_revision: 2,
-            mod_revision: 7,
-            version: 1,
-            lease: 0,
-        };
-        let names = |kv| -> Vec<_> {
-            let event = WatchEvent { deleted: false, kv, prev_kv: None };
-            environment(&event).into_iter().map(|(name, value)| (name, value.into_string())).collect()
-        };
-        assert_eq!(
-            names(kv(b"k", b"v".to_vec())),
-            [
-                ("QUORATE_WATCH_EVENT_TYPE", Ok("put".to_owned())),
-                ("QUORATE_WATCH_KEY", Ok("k".to_owned())),
-                ("QUORATE_WATCH_VALUE", Ok("v".to_owned())),
-                ("QUORATE_WATCH_REVISION", Ok("7".to_owned())),
-            ]
-        );
-        let left: Vec<_> = names(kv(b"\0", vec![b'v'; 65 << 10])).into_iter().map(|(name, _)| name).collect();
-        assert_eq!(left, ["QUORATE_WATCH_EVENT_TYPE", "QUORATE_WATCH_REVISION"]);
-    }
 
     #[test]
     fn a_row_has_no_trailing_whitespace() {

@@ -193,6 +193,12 @@ pub struct WatchArgs {
     /// After this long without events, report the revision up to which the watch is complete.
     #[arg(long, value_parser = positive_duration, value_name = "TIME")]
     pub progress: Option<Duration>,
+    /// Run COMMAND without QUORATE_WATCH_KEY, so that it accepts any key.
+    #[arg(long, requires = "command")]
+    pub no_env_key: bool,
+    /// Run COMMAND without QUORATE_WATCH_VALUE, so that it accepts any value. Standard input has the value.
+    #[arg(long, requires = "command")]
+    pub no_env_value: bool,
     /// Command to run for each event instead of printing it. Events are handled one at a time.
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,

@@ -111,6 +111,39 @@ async fn watch_prints_events_runs_commands_and_exits_cleanly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_command_never_runs_with_a_variable_missing() {
+    let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    let (longest, too_long) = ("x".repeat(64 << 10), "x".repeat((64 << 10) + 1));
+
+    // The script prints the lengths of the key, the value and its input. A variable that is unset counts as `unset`.
+    let script = "k=${QUORATE_WATCH_KEY-unset} v=${QUORATE_WATCH_VALUE-unset}; echo ${#k} ${#v} $(wc -c)";
+    let watch = |revision: &str, options: &[&str]| {
+        let mut command = cli::command();
+        command.args(["--endpoints", cluster.client_addr(1), "watch", "", "--prefix", "--count", "1"]);
+        command.args(["--from-revision", revision]).args(options).args(["--", "sh", "-c", script]);
+        command.env("QUORATE_WATCH_KEY", "inherited").env("QUORATE_WATCH_VALUE", "inherited");
+        cli::finish(command)
+    };
+
+    for (key, value, option, printed) in [
+        (&*longest, &*longest, None, "65536 65536 65536\n"),
+        ("k", "", None, "1 0 0\n"),
+        ("k", &too_long, Some("--no-env-value"), "1 5 65537\n"),
+        ("k", "a\0b", Some("--no-env-value"), "1 5 3\n"),
+        (&too_long, "v", Some("--no-env-key"), "5 1 1\n"),
+        ("a\0b", "v", Some("--no-env-key"), "5 1 1\n"),
+    ] {
+        let revision = cluster.node(1).put(key, value).await.expect("a put").to_string();
+        if let Some(option) = option {
+            let refused = watch(&revision, &[]).expect(2);
+            assert_eq!(refused.stdout, "");
+            assert!(refused.stderr.contains(&format!("{option} --from-revision {revision}")), "{refused:?}");
+        }
+        assert_eq!(watch(&revision, option.as_slice()).expect(0).stdout, printed);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_ignores_signals_is_killed() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
     let from = cluster.node(1).put("k", "v").await.expect("a put").to_string();
