@@ -16,8 +16,12 @@ tools=target/tools
 is_root() { [ "$(id -u)" -eq 0 ]; }
 missing() { echo "note: $1 is missing, and could not be installed: what needs it will be skipped"; }
 
-# Runs apt-get. If that fails, root updates the package lists and tries again.
-apt_get() { { apt-get "$@" || { is_root && apt-get update && apt-get "$@"; }; } >/dev/null 2>&1; }
+# Runs apt-get, and shows its output only if it fails. Before that, root updates the package lists and tries again.
+apt_get() {
+    said=$({ apt-get "$@" || { is_root && apt-get update && apt-get "$@"; }; } 2>&1) && return
+    echo "$said" >&2
+    return 1
+}
 
 # system_package PACKAGE…: installs with the system's package manager.
 system_package() {

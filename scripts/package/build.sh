@@ -53,10 +53,16 @@ build_archive() {
     echo "built $DIST/$name.tar.gz"
 }
 
-# Prints the packages of the shared libraries that the program needs. dpkg-shlibdeps wants a source tree.
+# library_dependencies TREE: prints the packages of the shared libraries that the program needs.
+# Debian's own libraries are searched first, because a compiler from elsewhere brings a libgcc_s that no package owns.
 library_dependencies() {
+    local multiarch
+    multiarch=$(dpkg-architecture --query DEB_HOST_MULTIARCH) || return
+
+    # dpkg-shlibdeps wants a source tree.
     put 644 "$WORK/source/debian/control" </dev/null
-    (cd "$WORK/source" && dpkg-shlibdeps -O "$BIN" 2>/dev/null) | sed 's/^shlibs:Depends=//'
+    (cd "$WORK/source" && dpkg-shlibdeps -O "-l/lib/$multiarch" "-l/usr/lib/$multiarch" "$1/usr/bin/quorate") |
+        sed 's/^shlibs:Depends=//'
 }
 
 debian_changelog() {
@@ -80,8 +86,8 @@ lay_out_debian() {
 
 write_control_files() {
     local tree=$1 architecture=$2 script libraries
-    libraries=$(library_dependencies) || fail "dpkg-shlibdeps cannot tell which libraries $BIN needs"
     for script in postinst prerm postrm; do put 755 "$tree/DEBIAN/$script" <"deploy/debian/$script"; done
+    libraries=$(library_dependencies "$tree") || fail "dpkg-shlibdeps cannot tell which libraries $BIN needs"
     find "$tree/etc" -type f -printf '/etc/%P\n' | sort >"$tree/DEBIAN/conffiles"
     (cd "$tree" && find lib usr -type f | sort | xargs md5sum) >"$tree/DEBIAN/md5sums"
     cat - deploy/debian/control >"$tree/DEBIAN/control" <<END
