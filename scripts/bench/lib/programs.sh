@@ -4,7 +4,7 @@
 RELEASE_DIR=${CARGO_TARGET_DIR:-target}/release
 export QUORATE_BIN=${QUORATE_BIN:-$RELEASE_DIR/quorate}
 YARDSTICKS=${YARDSTICKS:-$RELEASE_DIR}
-ETCD_RELEASE=3.7.4
+ETCD_RELEASE=3.7.5
 PYTHON_PID=
 
 # need VARIABLE TARGET: fails unless the variable names a program. `make TARGET` builds that program.

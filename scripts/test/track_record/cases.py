@@ -52,8 +52,8 @@ CORRECT = [
 ]
 
 RELEASES = [
-    Case("etcd-3.7.4", "release", release="3.7.4"),
-    Case("etcd-3.7.4-paused", "release", "lease-early", options="--nemesis pause --duration 2m", release="3.7.4", runs=5),
+    Case("etcd-3.7.5", "release", release="3.7.5"),
+    Case("etcd-3.7.5-paused", "release", "lease-early", options="--nemesis pause --duration 2m", release="3.7.5", runs=5),
     Case("etcd-3.5.1", "release", release="3.5.1", runs=10),
     Case("etcd-3.5.1-alone", "release", options="--nodes 1", release="3.5.1", runs=10),
 ]

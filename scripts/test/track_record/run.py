@@ -25,7 +25,7 @@ from rig import Cluster, local_addresses
 OUT = Path("target/track-record").absolute()
 BUGGY_ETCD = OUT / "buggy_etcd"
 # The release of etcd in which bugs are planted, except in short runs.
-HOST_RELEASE = "3.7.4"
+HOST_RELEASE = "3.7.5"
 # A busy machine can keep a fault from meeting a request, so a short run that misses its bug gets further seeds.
 SHORT_ATTEMPTS = 3
 
