@@ -51,7 +51,7 @@ func ExampleClient_Get_bounded() {
 		log.Fatal(err)
 	}
 	fmt.Println(got.Found, got.Evidence.Mechanism)
-	// Output: false staleness-bound
+	// Output: false staleness_bound
 }
 
 func ExampleClient_Put_unknownOutcome() {

@@ -48,12 +48,21 @@ var levels = map[Level]pb.Level{
 	Eventual:     pb.Level_EVENTUAL,
 }
 
+// mechanisms has the names that the commands print, and that `quorate check` reads.
+var mechanisms = map[pb.Mechanism]string{
+	pb.Mechanism_READ_INDEX:      "read_index",
+	pb.Mechanism_LOG_ENTRY:       "log",
+	pb.Mechanism_LEADER_LEASE:    "lease",
+	pb.Mechanism_STALENESS_BOUND: "staleness_bound",
+	pb.Mechanism_LOCAL:           "local",
+}
+
 // Evidence says which guarantee a read got, and how the member established it.
 type Evidence struct {
 	// Level is the level that was served. It differs from the requested one only for [LeaseOrIndex].
 	Level Level
 
-	// Mechanism is "read-index", "log-entry", "leader-lease", "staleness-bound" or "local".
+	// Mechanism is "read_index", "log", "lease", "staleness_bound" or "local".
 	Mechanism string
 
 	// MemberID and Role identify the member that served the read. Role is "leader" or "follower", for example.
@@ -69,7 +78,7 @@ type Evidence struct {
 	Waited time.Duration
 }
 
-// String returns a summary such as "linearizable via read-index, by leader 2".
+// String returns a summary such as "linearizable via read_index, by leader 2".
 func (e Evidence) String() string {
 	summary := fmt.Sprintf("%s via %s, by %s %d", e.Level, e.Mechanism, e.Role, e.MemberID)
 	if e.HasMaxAge && e.MaxAge > 0 {
@@ -82,7 +91,7 @@ func evidenceOf(e *pb.Evidence) Evidence {
 	waited := e.GetWaited().GetQuorumUs() + e.GetWaited().GetApplyUs()
 	return Evidence{
 		Level:     Level(nameOf(e.GetLevelServed())),
-		Mechanism: nameOf(e.GetMechanism()),
+		Mechanism: mechanisms[e.GetMechanism()],
 		MemberID:  e.GetServedById(),
 		Role:      strings.TrimPrefix(nameOf(e.GetServedByRole()), "role-"),
 		MaxAge:    milliseconds(e.GetStalenessBoundMs()),
@@ -91,7 +100,7 @@ func evidenceOf(e *pb.Evidence) Evidence {
 	}
 }
 
-// nameOf spells a constant of the protocol as the manual does: READ_INDEX becomes read-index.
+// nameOf spells a level or a role as the commands do: LEADER_LOCAL becomes leader-local.
 func nameOf(constant fmt.Stringer) string {
 	return strings.ReplaceAll(strings.ToLower(constant.String()), "_", "-")
 }

@@ -11,13 +11,13 @@ func TestEveryLevelHasItsEvidence(t *testing.T) {
 	ctx, client, key := begin(t)
 	put := must(client.Put(ctx, key, "1"))
 
-	mechanisms := map[Level]string{
-		Linearizable: "read-index",
-		Log:          "log-entry",
-		Lease:        "leader-lease",
-		LeaseOrIndex: "leader-lease",
+	wanted := map[Level]string{
+		Linearizable: "read_index",
+		Log:          "log",
+		Lease:        "lease",
+		LeaseOrIndex: "lease",
 		LeaderLocal:  "local",
-		Bounded:      "staleness-bound",
+		Bounded:      "staleness_bound",
 		Session:      "local",
 		Eventual:     "local",
 	}
@@ -27,10 +27,10 @@ func TestEveryLevelHasItsEvidence(t *testing.T) {
 			option = WithMaxAge(time.Minute)
 		}
 
-		eventually(t, fmt.Sprint("a read at ", level, " uses ", mechanisms[level]), func() bool {
+		eventually(t, fmt.Sprint("a read at ", level, " uses ", wanted[level]), func() bool {
 			got, listed := must(client.Get(ctx, key, option)), must(client.List(ctx, key, option))
 			return got.Value == "1" && len(listed.KVs) == 1 && got.Revision >= put.Revision &&
-				got.Evidence.Mechanism == mechanisms[level] && listed.Evidence.Mechanism == mechanisms[level]
+				got.Evidence.Mechanism == wanted[level] && listed.Evidence.Mechanism == wanted[level]
 		})
 	}
 
