@@ -119,6 +119,9 @@ func (f Field[T]) compare(operator pb.Compare_Operator, target T) Cmp {
 }
 
 // Txn runs a transaction. A false comparison is not an error: check [TxnResponse.Succeeded].
+//
+// One response carries about 3 MiB of values, and Txn reads the rest from the history. If that fails after the
+// transaction has written, the error matches [ErrUnknownOutcome].
 func (c *Client) Txn(ctx context.Context, txn Txn, options ...WriteOption) (*TxnResponse, error) {
 	request := &pb.Txn{ThenOps: encodeOps(txn.Then), ElseOps: encodeOps(txn.Else)}
 	for _, condition := range txn.If {
@@ -139,11 +142,15 @@ func (c *Client) Txn(ctx context.Context, txn Txn, options ...WriteOption) (*Txn
 		return nil, err
 	}
 
-	result := &TxnResponse{Succeeded: done.GetResult().GetSucceeded(), Revision: int64(done.GetHeader().GetRevision())}
-	for _, op := range done.GetResult().GetResults() {
-		result.Results = append(result.Results, opResultOf(op))
+	succeeded, branch := done.GetResult().GetSucceeded(), txn.Else
+	if succeeded {
+		branch = txn.Then
 	}
-	return result, nil
+	results, err := c.resultsOf(ctx, branch, done)
+	if err != nil {
+		return nil, err
+	}
+	return &TxnResponse{Succeeded: succeeded, Results: results, Revision: int64(done.GetHeader().GetRevision())}, nil
 }
 
 func (c *Client) commit(ctx context.Context, txn *pb.Txn, o writeOptions) (*pb.TxnResponse, error) {
@@ -165,11 +172,4 @@ func encodeOps(ops []Op) []*pb.Op {
 		}
 	}
 	return encoded
-}
-
-func opResultOf(op *pb.OpResult) OpResult {
-	if kvs := op.GetRange().GetKvs(); len(kvs) > 0 {
-		return OpResult{KeyValue: keyValueOf(kvs[0]), Found: true}
-	}
-	return OpResult{Found: op.GetDelete().GetDeleted() > 0}
 }

@@ -33,6 +33,32 @@ func TestTransactions(t *testing.T) {
 	equal(t, must(client.DeletePrefix(ctx, key)).Deleted, 1)
 }
 
+func TestATransactionReadsMoreThanOneResponseCarries(t *testing.T) {
+	ctx, client, key := begin(t)
+	large := strings.Repeat("x", 1<<20)
+	must(client.Put(ctx, key, large))
+	get := OpGet(key)
+
+	done := must(client.Txn(ctx, Txn{Then: []Op{get, get, get, get, OpGet(key + "missing"), OpPut(key, large+"y"), get}}))
+	var lengths []int
+	for _, result := range done.Results {
+		equal(t, result.Found, result.Value != "")
+		lengths = append(lengths, len(result.Value))
+	}
+	equal(t, lengths, []int{1 << 20, 1 << 20, 1 << 20, 1 << 20, 0, 0, 1<<20 + 1})
+}
+
+func TestAValueThatCannotBeReadAgainDoesNotHideTheWrite(t *testing.T) {
+	ctx, client, key := begin(t)
+	cut := &pb.TxnResponse{
+		Header: &pb.Header{Revision: 1 << 40},
+		Result: &pb.TxnResult{Results: []*pb.OpResult{{Result: &pb.OpResult_Range{Range: &pb.RangeResult{More: true}}}}},
+	}
+
+	hasReason(t, errorOf(client.resultsOf(ctx, []Op{OpGet(key)}, cut)), "future_revision")
+	is(t, errorOf(client.resultsOf(ctx, []Op{OpGet(key), OpPut(key+"2", "")}, cut)), ErrUnknownOutcome)
+}
+
 func TestBadWritesAreRejected(t *testing.T) {
 	ctx, client, key := begin(t)
 	for _, err := range []error{
