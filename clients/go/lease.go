@@ -140,23 +140,6 @@ func errLost(why string) error {
 	return fmt.Errorf("%w: %s", ErrLockLost, why)
 }
 
-// A leaseContext reads the clock whenever it is consulted. When a paused process resumes, the holder's work may run
-// before the timer that would cancel it.
-type leaseContext struct {
-	context.Context
-	lease *lease
-}
-
-func (c leaseContext) Done() <-chan struct{} {
-	c.lease.check()
-	return c.Context.Done()
-}
-
-func (c leaseContext) Err() error {
-	c.lease.check()
-	return c.Context.Err()
-}
-
 // grant creates a lease, and returns its id. With the id 0, the cluster chooses one.
 func (c *Client) grant(ctx context.Context, id uint64, ttl time.Duration) (uint64, error) {
 	granted, err := write(ctx, c, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.LeaseGrantResponse, error) {

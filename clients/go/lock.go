@@ -102,16 +102,6 @@ func (h *hold) Guard() Guard {
 	return h.guard
 }
 
-// Context returns a context that is cancelled before the lease can expire, and when the holder lets go. It also ends
-// within about two seconds if an operator deletes or overwrites the holder's key. After a loss, [context.Cause] matches [ErrLockLost],
-// and says what has happened.
-//
-// Its methods read the clock, so Err reports a loss even just after the process was paused. It has the values of the
-// context that acquired the lock, but not its deadline or cancellation.
-func (h *hold) Context() context.Context {
-	return leaseContext{h.lease.ctx, h.lease}
-}
-
 // checkKey ends the hold if its key is gone. Only a linearizable read proves that, so errors are ignored.
 func (h *hold) checkKey() {
 	l := h.lease

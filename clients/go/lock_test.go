@@ -159,6 +159,31 @@ func TestTheContextReadsTheClock(t *testing.T) {
 	is(t, errorOf(client.Put(lock.Context(), name, "")), ErrLockLost, context.Canceled)
 }
 
+func TestAJoinedContextReadsTheClockAndEndsWithEitherParent(t *testing.T) {
+	ctx, client, name := begin(t)
+	lock := must(client.Lock(ctx, name))
+
+	shutdown, shutDown := context.WithCancel(ctx)
+	first, stop := lock.Join(shutdown)
+	defer stop()
+	shutDown()
+	is(t, first.Err(), context.Canceled)
+	is(t, lock.Context().Err(), nil)
+
+	consulted, stop := lock.Join(ctx)
+	defer stop()
+	awaited, stop := lock.Join(ctx)
+	defer stop()
+	done := awaited.Done()
+
+	lock.lease.mutex.Lock()
+	lock.lease.deadline = time.Now()
+	lock.lease.mutex.Unlock()
+	is(t, context.Cause(consulted), ErrLockLost)
+	<-done
+	is(t, context.Cause(awaited), ErrLockLost)
+}
+
 func TestAHolderNoticesThatItsLockWasBroken(t *testing.T) {
 	for how, breakLock := range map[string]func(context.Context, *Client, *Lock) error{
 		"deleted": func(ctx context.Context, c *Client, l *Lock) error { return errorOf(c.Delete(ctx, l.guard.Key)) },

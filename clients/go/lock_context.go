@@ -1,0 +1,51 @@
+package quorate
+
+import "context"
+
+// Context returns a context that is cancelled before the lease can expire, and when the holder lets go. It also ends
+// within about two seconds if an operator deletes or overwrites the holder's key. After a loss, [context.Cause] matches
+// [ErrLockLost], and says what has happened.
+//
+// Its methods read the clock, so Err reports a loss even just after the process was paused. A context that is derived
+// from it learns of that loss a moment later, so check this one before each step of the work, or use [Lock.Join].
+//
+// It has the values of the context that acquired the lock, but not its deadline or cancellation.
+func (h *hold) Context() context.Context {
+	return checkedContext{h.lease.ctx, func() { h.lease.check() }}
+}
+
+// Join returns a context that ends when ctx or the holder's own context does, for example at a shutdown or a loss. It
+// has the values and the deadline of ctx, and reads the clock as [Lock.Context] does. Call stop once the work has ended.
+func (h *hold) Join(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
+	held := h.Context()
+	joined, cancel := context.WithCancelCause(ctx)
+
+	check := func() {
+		if held.Err() != nil {
+			cancel(context.Cause(held))
+		}
+	}
+	detach := context.AfterFunc(held, check)
+
+	return checkedContext{joined, check}, func() {
+		detach()
+		cancel(nil)
+	}
+}
+
+// A checkedContext runs check whenever it is consulted. When a paused process resumes, the holder's work may run before
+// the timer that would cancel it.
+type checkedContext struct {
+	context.Context
+	check func()
+}
+
+func (c checkedContext) Done() <-chan struct{} {
+	c.check()
+	return c.Context.Done()
+}
+
+func (c checkedContext) Err() error {
+	c.check()
+	return c.Context.Err()
+}
