@@ -195,8 +195,8 @@ func (r *race[T]) withMetadata(ctx context.Context) (_ context.Context, token st
 		fields.Set("x-quorate-cluster-id", strconv.FormatUint(id, 10))
 	}
 
-	if r.client.config.Username != "" && !r.plan.isLogin {
-		if token, err = r.client.token.get(ctx, r.client, r.client.logIn); err != nil {
+	if r.client.secret != nil && !r.plan.isLogin {
+		if token, err = r.client.token.get(ctx, r.client, r.client.newToken); err != nil {
 			return nil, "", err
 		}
 		fields.Set("authorization", "Bearer "+token)

@@ -3,13 +3,10 @@ package quorate
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
-	"unicode/utf8"
 
 	"quorate.invalid/quorate/internal/pb"
 )
@@ -17,28 +14,12 @@ import (
 // cleanUpWait is how long a caller waits for a clean-up. If that fails, the lease in question expires by itself.
 const cleanUpWait = time.Second
 
-// Config says how to reach a cluster.
-type Config struct {
-	// Endpoints are the members' addresses, as host:port. List all members, because the client uses no others.
-	Endpoints []string
-
-	// TLS encrypts the connections, unless it is nil. Each member's certificate must name the host of its endpoint,
-	// or ServerName if that is set.
-	TLS *tls.Config
-
-	// Username and Password make the client log in, and log in again whenever its token has expired. They are
-	// ignored while the cluster's authentication is off.
-	Username, Password string
-
-	// Logger gets a warning while calls wait for an unavailable cluster. The default is [slog.Default].
-	Logger *slog.Logger
-}
-
 // A Client is a connection to a cluster. It is safe for concurrent use.
 type Client struct {
 	config  Config
 	members []*member
 
+	secret  *secret // nil if the client sends no token
 	token   lazy[string]
 	session lazy[*session]
 
@@ -58,21 +39,21 @@ type Client struct {
 
 // New returns a client. It connects in the background, so it succeeds even while the cluster is down.
 func New(config Config) (*Client, error) {
-	switch {
-	case len(config.Endpoints) == 0:
-		return nil, errors.New("quorate: Config.Endpoints is empty")
-	case config.Username == "" && config.Password != "":
-		return nil, errors.New("quorate: a password needs a user name")
-	case !utf8.ValidString(config.Username) || !utf8.ValidString(config.Password):
-		return nil, errors.New("quorate: the user name and the password must be UTF-8")
+	if err := config.check(); err != nil {
+		return nil, err
+	}
+	secret, err := secretOf(config)
+	if err != nil {
+		return nil, err
 	}
 
 	config.Logger = cmp.Or(config.Logger, slog.Default())
-	c := &Client{config: config}
+	c := &Client{config: config, secret: secret}
 	c.closed, c.stop = context.WithCancelCause(context.Background())
 
+	security := transportSecurity(config)
 	for _, endpoint := range config.Endpoints {
-		m, err := dial(endpoint, config.TLS)
+		m, err := dial(endpoint, security)
 		if err != nil {
 			c.Close()
 			return nil, err

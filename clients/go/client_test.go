@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -134,16 +135,38 @@ func TestTLSAndLogins(t *testing.T) {
 	must(waiter())
 	must(watcher())
 
+	// The operator replaces the password, which also invalidates the tokens.
+	is(t, os.WriteFile(password, []byte("\ufeffchanged\r\n"), 0o600), nil)
+	run(t, cluster, "--user", "root:secret", "user", "passwd", "shop", "--new-password-file", password)
+	client.token.discard(client.token.peek())
+	must(client.Get(ctx, "orders/1"))
+
 	anonymous := client.config
-	anonymous.Username, anonymous.Password = "", ""
+	anonymous.Username, anonymous.PasswordFile = "", ""
 	hasReason(t, errorOf(connectWith(t, anonymous).Put(ctx, "orders/1", "")), "permission_denied")
 
+	bearer := anonymous
+	bearer.TokenFile = writeFile(t, "expired")
+	withToken := connectWith(t, bearer)
+	hasReason(t, errorOf(withToken.Put(ctx, "orders/1", "")), "invalid_token")
+	eventually(t, "the client uses the new token", func() bool {
+		must(client.Get(ctx, "orders/1"))
+		is(t, os.WriteFile(bearer.TokenFile, []byte(client.token.peek()+"\n"), 0o600), nil)
+		return errorOf(withToken.Put(ctx, "orders/1", "")) == nil
+	})
+
+	// A connection that is opened after the files were replaced uses their new content.
+	files := *client.config.tlsFiles
+	renewed := client.config
+	renewed.TLS, renewed.tlsFiles = &tls.Config{}, &files
+	must(connectWith(t, renewed).Get(ctx, "orders/1"))
+
 	wrong := client.config
-	wrong.Password = "guess"
+	wrong.Password, wrong.PasswordFile = "guess", ""
 	hasReason(t, errorOf(connectWith(t, wrong).Get(ctx, "orders/1")), "login_failed")
 
 	untrusting := client.config
-	untrusting.TLS = client.config.TLS.Clone()
+	untrusting.TLS, untrusting.tlsFiles = client.config.TLS.Clone(), nil
 	untrusting.TLS.ServerName = "other"
 	doubter := connectWith(t, untrusting)
 	eventually(t, "the error names the certificate", func() bool {

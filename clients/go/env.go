@@ -2,8 +2,6 @@ package quorate
 
 import (
 	"cmp"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -19,67 +17,46 @@ import (
 //	QUORATE_USER             log in as this user
 //	QUORATE_PASSWORD         the user's password
 //	QUORATE_PASSWORD_FILE    a file with that password, which takes precedence
+//	QUORATE_TOKEN            without a user, a token from `quorate auth login`
+//	QUORATE_TOKEN_FILE       a file with that token, which takes precedence
+//
+// The files can be replaced while the program runs. The client reads those for TLS before each connection, and the
+// others when the cluster rejects its secret.
 func NewFromEnv() (*Client, error) {
-	config := Config{Username: os.Getenv("QUORATE_USER")}
-
-	endpoints := cmp.Or(os.Getenv("QUORATE_ENDPOINTS"), "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403")
-	for endpoint := range strings.SplitSeq(endpoints, ",") {
-		config.Endpoints = append(config.Endpoints, strings.TrimSpace(endpoint))
-	}
-
-	var err error
-	if config.TLS, err = tlsFromEnv(); err != nil {
+	config, err := configFrom(os.Getenv)
+	if err != nil {
 		return nil, err
-	}
-	if config.Username != "" {
-		if config.Password, err = passwordFromEnv(); err != nil {
-			return nil, err
-		}
 	}
 	return New(config)
 }
 
-func tlsFromEnv() (*tls.Config, error) {
-	caFile := os.Getenv("QUORATE_CLIENT_TLS_CA")
-	certFile := os.Getenv("QUORATE_CLIENT_TLS_CERT")
-	keyFile := os.Getenv("QUORATE_CLIENT_TLS_KEY")
-	hasIdentity := certFile != "" || keyFile != ""
-
-	if caFile == "" && hasIdentity {
-		return nil, errors.New("quorate: a client certificate needs QUORATE_CLIENT_TLS_CA")
-	}
-	if caFile == "" {
-		return nil, nil
+func configFrom(getenv func(string) string) (config Config, err error) {
+	endpoints := cmp.Or(getenv("QUORATE_ENDPOINTS"), "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403")
+	for endpoint := range strings.SplitSeq(endpoints, ",") {
+		config.Endpoints = append(config.Endpoints, strings.TrimSpace(endpoint))
 	}
 
-	ca, err := os.ReadFile(caFile)
-	if err != nil {
-		return nil, fmt.Errorf("quorate: QUORATE_CLIENT_TLS_CA: %w", err)
-	}
-	config := &tls.Config{RootCAs: x509.NewCertPool()}
-	if !config.RootCAs.AppendCertsFromPEM(ca) {
-		return nil, fmt.Errorf("quorate: QUORATE_CLIENT_TLS_CA: %q has no certificate in PEM format", caFile)
-	}
-
-	if hasIdentity {
-		identity, err := tls.LoadX509KeyPair(certFile, keyFile)
-		if err != nil {
-			return nil, fmt.Errorf("quorate: QUORATE_CLIENT_TLS_CERT and QUORATE_CLIENT_TLS_KEY: %w", err)
+	files := tlsFiles{getenv("QUORATE_CLIENT_TLS_CA"), getenv("QUORATE_CLIENT_TLS_CERT"), getenv("QUORATE_CLIENT_TLS_KEY")}
+	if files != (tlsFiles{}) {
+		if files.ca == "" {
+			return Config{}, errors.New("quorate: a client certificate needs QUORATE_CLIENT_TLS_CA")
 		}
-		config.Certificates = []tls.Certificate{identity}
+		if config.TLS, err = files.read(); err != nil {
+			return Config{}, fmt.Errorf("quorate: %w", err)
+		}
+		config.tlsFiles = &files
+	}
+
+	config.Username = getenv("QUORATE_USER")
+	if config.Username == "" {
+		config.Token, config.TokenFile = getenv("QUORATE_TOKEN"), getenv("QUORATE_TOKEN_FILE")
+		return config, nil
+	}
+
+	config.Password = strings.TrimRight(getenv("QUORATE_PASSWORD"), "\r\n")
+	config.PasswordFile = getenv("QUORATE_PASSWORD_FILE")
+	if config.Password == "" && config.PasswordFile == "" {
+		config.Username, config.Password, _ = strings.Cut(config.Username, ":")
 	}
 	return config, nil
-}
-
-func passwordFromEnv() (string, error) {
-	file := os.Getenv("QUORATE_PASSWORD_FILE")
-	if file == "" {
-		return os.Getenv("QUORATE_PASSWORD"), nil
-	}
-
-	content, err := os.ReadFile(file)
-	if err != nil {
-		return "", fmt.Errorf("quorate: QUORATE_PASSWORD_FILE: %w", err)
-	}
-	return strings.TrimRight(string(content), "\r\n"), nil
 }

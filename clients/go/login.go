@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"quorate.invalid/quorate/internal/pb"
@@ -11,9 +12,32 @@ import (
 // in. Without a token, they would take the client for the user in its certificate.
 const placeholderToken = "none"
 
+// newToken returns the first token, or the replacement for one that the cluster has rejected.
+func (c *Client) newToken() (string, error) {
+	if c.config.Username == "" {
+		return checkToken(strings.TrimSpace(c.secret.reload()))
+	}
+
+	// The file may get its new password before the cluster does, so the old one is used for as long as it works.
+	password := c.secret.get()
+	token, err := c.logIn(password)
+	if failedWith(err, "login_failed") && c.secret.reload() != password {
+		return c.logIn(c.secret.get())
+	}
+	return token, err
+}
+
+// checkToken rejects a token that gRPC cannot send, which would look like a broken connection.
+func checkToken(token string) (string, error) {
+	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return "", errInvalid("a token must be printable ASCII without spaces")
+	}
+	return token, nil
+}
+
 // logIn exchanges the password for a token.
-func (c *Client) logIn() (string, error) {
-	request := &pb.LoginRequest{User: c.config.Username, Password: c.config.Password}
+func (c *Client) logIn(password string) (string, error) {
+	request := &pb.LoginRequest{User: c.config.Username, Password: password}
 
 	// Checking a password is slow on purpose, and members count the failures, so a login is hedged late.
 	p := plan{isLogin: true, patience: time.Second}

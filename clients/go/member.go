@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
 	"math"
 	"net"
@@ -14,7 +13,6 @@ import (
 	"google.golang.org/grpc"
 	grpcbackoff "google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	health "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
@@ -53,15 +51,10 @@ type member struct {
 	pipeline      *pipeline
 }
 
-func dial(endpoint string, config *tls.Config) (*member, error) {
+func dial(endpoint string, security credentials.TransportCredentials) (*member, error) {
 	_, port, _ := net.SplitHostPort(endpoint)
 	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
 		return nil, fmt.Errorf("quorate: the endpoint %q does not have the form host:port", endpoint)
-	}
-
-	security := insecure.NewCredentials()
-	if config != nil {
-		security = credentials.NewTLS(config)
 	}
 
 	m := &member{endpoint: endpoint}

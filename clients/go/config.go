@@ -1,0 +1,49 @@
+package quorate
+
+import (
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"unicode/utf8"
+)
+
+// Config says how to reach a cluster.
+type Config struct {
+	// Endpoints are the members' addresses, as host:port. List all members, because the client uses no others.
+	Endpoints []string
+
+	// TLS encrypts the connections, unless it is nil. Each member's certificate must name the host of its endpoint,
+	// or ServerName if that is set. Use GetClientCertificate for a certificate that is renewed while the program runs.
+	TLS *tls.Config
+
+	// Username and Password make the client log in, and log in again whenever its token has expired. They are
+	// ignored while the cluster's authentication is off.
+	Username, Password string
+
+	// Token is a token from `quorate auth login`, for a client without a Username. Calls fail once it has expired.
+	Token string
+
+	// PasswordFile and TokenFile take precedence over Password and Token. The client reads the file again whenever
+	// the cluster rejects its secret, so it keeps its locks when the secret is replaced.
+	PasswordFile, TokenFile string
+
+	// Logger gets a warning while calls wait for an unavailable cluster. The default is [slog.Default].
+	Logger *slog.Logger
+
+	// tlsFiles are the files from which NewFromEnv has read TLS.
+	tlsFiles *tlsFiles
+}
+
+func (c Config) check() error {
+	switch {
+	case len(c.Endpoints) == 0:
+		return errors.New("quorate: Config.Endpoints is empty")
+	case c.Username == "" && (c.Password != "" || c.PasswordFile != ""):
+		return errors.New("quorate: a password needs a user name")
+	case c.Username != "" && (c.Token != "" || c.TokenFile != ""):
+		return errors.New("quorate: give either a user name or a token")
+	case !utf8.ValidString(c.Username) || !utf8.ValidString(c.Password):
+		return errors.New("quorate: the user name and the password must be UTF-8")
+	}
+	return nil
+}
