@@ -96,7 +96,7 @@ func (a acquisition) grantAndTakeIfFree(ctx context.Context, id uint64) (*pb.Hel
 		ThenOps:  []*pb.Op{{Op: &pb.Op_Put{Put: &pb.PutRequest{Key: key, Value: []byte(a.value), Lease: id}}}},
 	}
 
-	done, err := write(ctx, a.client, len(a.value), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.TxnResponse, error) {
+	done, err := a.client.write(ctx, len(a.value), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.TxnResponse, error) {
 		// With a number of its own, a late copy of the grant cannot revive the lease.
 		grantSeq := &pb.SessionSeq{SessionId: seq.SessionId, Seq: seq.Seq + 1, AckBelow: seq.AckBelow}
 		return pb.NewLeasedKvClient(m).Txn(ctx, &pb.LeasedTxnRequest{
@@ -115,7 +115,7 @@ func (a acquisition) queue(ctx context.Context, l *lease) (held *pb.Held, err er
 	request := &pb.LockAcquireRequest{Name: []byte(a.name), SessionId: l.id, Value: []byte(a.value)}
 
 	if !a.waits {
-		tried, err := call(ctx, a.client, plan{}, func(ctx context.Context, m *member) (*pb.LockTryAcquireResponse, error) {
+		tried, err := a.client.call(ctx, plan{}, func(ctx context.Context, m *member) (*pb.LockTryAcquireResponse, error) {
 			return pb.NewLockClient(m).TryAcquire(ctx, request)
 		})
 		if err == nil && tried.GetHeld() == nil {
@@ -131,7 +131,7 @@ func (a acquisition) queue(ctx context.Context, l *lease) (held *pb.Held, err er
 		}
 		return progress.Recv, nil
 	}
-	err = follow(ctx, a.client, feed[*pb.LockAcquireResponse]{
+	err = a.client.follow(ctx, feed[*pb.LockAcquireResponse]{
 		silenceMax: queueSilenceMax,
 		request:    func() opener[*pb.LockAcquireResponse] { return open },
 		handle: func(progress *pb.LockAcquireResponse) bool {

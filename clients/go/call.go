@@ -45,15 +45,15 @@ type response interface {
 
 // call runs send on one member after another, until it succeeds, fails for good, or ctx ends. If a member is silent,
 // the next attempt runs beside it, so send must be safe to repeat. All attempts have ended when call returns.
-func call[T response](ctx context.Context, c *Client, p plan, send func(context.Context, *member) (T, error)) (T, error) {
+func (c *Client) call[T response](ctx context.Context, p plan, send func(context.Context, *member) (T, error)) (T, error) {
 	attempts, cancel := context.WithCancel(ctx)
 	r := &race[T]{
 		client:   c,
 		plan:     p,
 		send:     send,
 		began:    time.Now(),
-		states:   make([]attemptState, len(c.members)),
-		outcomes: make(chan outcome[T], len(c.members)),
+		states:   make([]attemptState, len(c.members.all())),
+		outcomes: make(chan outcome[T], 1),
 	}
 
 	value, err := r.run(attempts)
@@ -165,7 +165,7 @@ func (r *race[T]) start(ctx context.Context) (time.Duration, error) {
 	r.states[index] = pending
 	r.newest = index
 	go func() {
-		m := r.client.members[index]
+		m := r.client.members.all()[index]
 		value, err := r.send(ctx, m)
 
 		o := outcome[T]{member: index, token: token, value: value}
@@ -179,8 +179,13 @@ func (r *race[T]) start(ctx context.Context) (time.Duration, error) {
 
 // choose returns the best member that this round has not tried, or -1.
 func (r *race[T]) choose() int {
+	members := r.client.members.all()
+	for len(r.states) < len(members) {
+		r.states = append(r.states, untried)
+	}
+
 	best, bestRank := -1, int64(0)
-	for index, m := range r.client.members {
+	for index, m := range members {
 		if rank := m.rank(!r.plan.isLocal); r.states[index] == untried && (best < 0 || rank < bestRank) {
 			best, bestRank = index, rank
 		}
@@ -236,7 +241,7 @@ func (r *race[T]) endRound() (time.Duration, error) {
 func (r *race[T]) onTimer(ctx context.Context) (time.Duration, error) {
 	if r.states[r.newest] == pending {
 		// A member that answers other calls is only busy, and a hedge would add to its load.
-		m := r.client.members[r.newest]
+		m := r.client.members.all()[r.newest]
 		if !r.plan.isUrgent && isRecent(m.answeredAt.Load(), r.patience()) {
 			return r.patience(), nil
 		}
@@ -259,7 +264,7 @@ func (r *race[T]) record(o outcome[T]) {
 func (r *race[T]) onSuccess(o outcome[T]) {
 	r.client.learn(o.value.GetHeader())
 	if !r.plan.isLocal && !r.plan.isLogin {
-		r.client.members[o.member].noteAnswer()
+		r.client.members.all()[o.member].noteAnswer()
 	}
 }
 
@@ -298,12 +303,12 @@ func (r *race[T]) onFailure(ctx context.Context, o outcome[T]) (time.Duration, e
 
 	case skipMember:
 		r.skipped++
-		if r.skipped == len(r.states) {
+		if r.skipped == len(r.client.members.all()) {
 			return 0, o.err
 		}
 	}
 
-	r.client.members[o.member].noteFailure(o.err)
+	r.client.members.all()[o.member].noteFailure(o.err)
 	return r.start(ctx)
 }
 

@@ -17,7 +17,7 @@ const cleanUpWait = time.Second
 // A Client is a connection to a cluster. It is safe for concurrent use.
 type Client struct {
 	config  Config
-	members []*member
+	members memberList
 
 	secret  *secret // nil if the client sends no token
 	token   lazy[string]
@@ -48,18 +48,15 @@ func New(config Config) (*Client, error) {
 	}
 
 	config.Logger = cmp.Or(config.Logger, slog.Default())
+	if config.lookUp == nil {
+		config.lookUp = lookUp
+	}
 	c := &Client{config: config, secret: secret}
 	c.closed, c.stop = context.WithCancelCause(context.Background())
 
-	security := transportSecurity(config)
-	for _, endpoint := range config.Endpoints {
-		m, err := dial(endpoint, security)
-		if err != nil {
-			c.Close()
-			return nil, err
-		}
-		c.members = append(c.members, m)
-		c.spawn(func() { m.followRole(c.closed) })
+	if err := c.connect(); err != nil {
+		c.Close()
+		return nil, err
 	}
 	return c, nil
 }
@@ -86,22 +83,21 @@ func (c *Client) Close() error {
 		c.stop(ErrClosed)
 		c.mutex.Unlock()
 
-		for _, m := range c.members {
-			m.conn.Close()
-		}
 		c.goroutines.Wait()
 	})
 	return nil
 }
 
-// spawn runs f in a goroutine that Close waits for. It does nothing if the client is closed.
-func (c *Client) spawn(f func()) {
+// spawn runs f in a goroutine that Close waits for. It returns false instead if the client is closed.
+func (c *Client) spawn(f func()) bool {
 	c.mutex.RLock()
 	defer c.mutex.RUnlock()
 
-	if c.closed.Err() == nil {
-		c.goroutines.Go(f)
+	if c.closed.Err() != nil {
+		return false
 	}
+	c.goroutines.Go(f)
+	return true
 }
 
 // A cleanUp is a call that goes on without its caller, such as the release of a lock.

@@ -18,12 +18,12 @@ import (
 
 func TestBadConfigurationsAreNamed(t *testing.T) {
 	for message, config := range map[string]Config{
-		"Endpoints is empty":     {},
-		`"db1" does not have`:    {Endpoints: []string{"db1"}},
-		`"http://db1:7401" does`: {Endpoints: []string{"http://db1:7401"}},
-		`"srv:db" does not have`: {Endpoints: []string{shared.Endpoints[0], "srv:db"}},
-		"needs a user name":      {Endpoints: shared.Endpoints, Password: "secret"},
-		"must be UTF-8":          {Endpoints: shared.Endpoints, Username: "\xff"},
+		"Endpoints is empty":       {},
+		`"db1" does not have`:      {Endpoints: []string{"db1"}},
+		"TLS, which is off":        {Endpoints: []string{"https://db1:7401"}},
+		`"srv:db:1" does not have`: {Endpoints: []string{shared.Endpoints[0], "srv:db:1"}},
+		"needs a user name":        {Endpoints: shared.Endpoints, Password: "secret"},
+		"must be UTF-8":            {Endpoints: shared.Endpoints, Username: "\xff"},
 	} {
 		if _, err := New(config); err == nil || !strings.Contains(err.Error(), message) {
 			t.Errorf("got %v, want %s", err, message)

@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"log/slog"
@@ -9,7 +10,9 @@ import (
 
 // Config says how to reach a cluster.
 type Config struct {
-	// Endpoints are the members' addresses, as host:port. List all members, because the client uses no others.
+	// Endpoints are the members' addresses, as host:port, optionally after http:// or https://. The client uses every
+	// address of a host name, and every target of the SRV records that srv:NAME names. It uses no other members, so
+	// the endpoints must lead to all of them, directly or through a load balancer.
 	Endpoints []string
 
 	// TLS encrypts the connections, unless it is nil. Each member's certificate must name the host of its endpoint,
@@ -32,6 +35,9 @@ type Config struct {
 
 	// tlsFiles are the files from which NewFromEnv has read TLS.
 	tlsFiles *tlsFiles
+
+	// lookUp replaces the name server in tests.
+	lookUp func(context.Context, endpoint) ([]target, error)
 }
 
 func (c Config) check() error {

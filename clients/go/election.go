@@ -41,7 +41,7 @@ func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 		})
 	}
 
-	_, err := write(ctx, l.lease.client, len(value), send)
+	_, err := l.lease.client.write(ctx, len(value), send)
 	return err
 }
 
@@ -61,7 +61,7 @@ func (c *Client) Leader(ctx context.Context, name string) (Leader, error) {
 
 func (c *Client) leader(ctx context.Context, name string) (_ Leader, revision int64, _ error) {
 	request := &pb.LeaderRequest{Name: []byte(name)}
-	found, err := call(ctx, c, plan{}, func(ctx context.Context, m *member) (*pb.LeaderResponse, error) {
+	found, err := c.call(ctx, plan{}, func(ctx context.Context, m *member) (*pb.LeaderResponse, error) {
 		return pb.NewElectionClient(m).Leader(ctx, request)
 	})
 

@@ -31,9 +31,9 @@ func NewFromEnv() (*Client, error) {
 }
 
 func configFrom(getenv func(string) string) (config Config, err error) {
-	endpoints := cmp.Or(getenv("QUORATE_ENDPOINTS"), "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403")
-	for endpoint := range strings.SplitSeq(endpoints, ",") {
-		config.Endpoints = append(config.Endpoints, strings.TrimSpace(endpoint))
+	config.Endpoints = splitEndpoints(cmp.Or(getenv("QUORATE_ENDPOINTS"), "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"))
+	if len(config.Endpoints) == 0 {
+		return Config{}, errors.New("quorate: QUORATE_ENDPOINTS is empty: list members as host:port")
 	}
 
 	files := tlsFiles{getenv("QUORATE_CLIENT_TLS_CA"), getenv("QUORATE_CLIENT_TLS_CERT"), getenv("QUORATE_CLIENT_TLS_KEY")}

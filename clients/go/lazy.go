@@ -80,13 +80,3 @@ func (l *lazy[T]) discard(stale T) {
 		l.current = nil
 	}
 }
-
-// recentFailure tells a caller why a fetch is taking so long. A member's response says more than a broken connection.
-func (c *Client) recentFailure() (found *Error) {
-	for _, m := range c.members {
-		if isRecent(m.failedAt.Load(), warningInterval) && (found == nil || found.Reason == "connection") {
-			found = m.failure.Load()
-		}
-	}
-	return found
-}

@@ -142,7 +142,7 @@ func errLost(why string) error {
 
 // grant creates a lease, and returns its id. With the id 0, the cluster chooses one.
 func (c *Client) grant(ctx context.Context, id uint64, ttl time.Duration) (uint64, error) {
-	granted, err := write(ctx, c, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.LeaseGrantResponse, error) {
+	granted, err := c.write(ctx, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.LeaseGrantResponse, error) {
 		return pb.NewLeaseClient(m).Grant(ctx, grantRequest(id, ttl, seq))
 	})
 	return granted.GetId(), err
@@ -154,7 +154,7 @@ func grantRequest(id uint64, ttl time.Duration, seq *pb.SessionSeq) *pb.LeaseGra
 
 // revoke ends a lease, and returns the number of keys that this has deleted.
 func (c *Client) revoke(ctx context.Context, id uint64) (uint64, error) {
-	revoked, err := write(ctx, c, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.LeaseRevokeResponse, error) {
+	revoked, err := c.write(ctx, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.LeaseRevokeResponse, error) {
 		return pb.NewLeaseClient(m).Revoke(ctx, &pb.LeaseRevokeRequest{Id: id, WriteOptions: &pb.WriteOptions{Session: seq}})
 	})
 	if failedWith(err, "lease_not_found") {
@@ -181,7 +181,7 @@ type renewal struct {
 
 // keepAlive renews a lease once. Each attempt has its own stream, because a long one goes silent with its member.
 func (c *Client) keepAlive(ctx context.Context, id uint64) (renewal, error) {
-	return call(ctx, c, plan{isUrgent: true}, func(ctx context.Context, m *member) (renewal, error) {
+	return c.call(ctx, plan{isUrgent: true}, func(ctx context.Context, m *member) (renewal, error) {
 		sent := time.Now()
 		responses, err := pb.NewLeaseClient(m).KeepAlive(ctx)
 		if err != nil {

@@ -138,7 +138,7 @@ func TestALeaseCountsFromWhenItsRenewalWasSent(t *testing.T) {
 
 	proxies[0].HoldResponsesAfter(0)
 	renewed := inBackground(func() (bool, error) { return false, l.renew(ctx) })
-	eventually(t, "the renewal is late", func() bool { return client.members[0].failedAt.Load() != 0 })
+	eventually(t, "the renewal is late", func() bool { return client.members.all()[0].failedAt.Load() != 0 })
 	released := time.Now()
 	proxies[0].Heal()
 
@@ -241,7 +241,7 @@ func TestAWaiterKeepsItsPositionWhenItsMemberGoesSilent(t *testing.T) {
 	queued := must(direct.Get(ctx, name)).Revision
 
 	proxies[member].Silence()
-	eventually(t, "the waiter has noticed", func() bool { return client.members[member].failedAt.Load() != 0 })
+	eventually(t, "the waiter has noticed", func() bool { return client.members.all()[member].failedAt.Load() != 0 })
 	is(t, first.Unlock(ctx), nil)
 	if token := must(second()).Token(); token > queued {
 		t.Errorf("the waiter has joined again at revision %d, after %d", token, queued)

@@ -41,7 +41,7 @@ func (c *Client) logIn(password string) (string, error) {
 
 	// Checking a password is slow on purpose, and members count the failures, so a login is hedged late.
 	p := plan{isLogin: true, patience: time.Second}
-	login, err := call(context.Background(), c, p, func(ctx context.Context, m *member) (*pb.LoginResponse, error) {
+	login, err := c.call(context.Background(), p, func(ctx context.Context, m *member) (*pb.LoginResponse, error) {
 		return pb.NewAuthClient(m).Login(ctx, request)
 	})
 

@@ -60,21 +60,27 @@ func connectWith(t *testing.T, config Config) *Client {
 
 // connectByProxies returns a client that reaches each of these endpoints through a proxy.
 func connectByProxies(t *testing.T, endpoints ...string) (*Client, []*testcluster.Proxy) {
-	var proxies []*testcluster.Proxy
+	proxies := startProxies(t, endpoints...)
 	var config Config
-	for _, endpoint := range endpoints {
-		proxy := must(testcluster.NewProxy(endpoint))
-		t.Cleanup(proxy.Close)
-		proxies = append(proxies, proxy)
+	for _, proxy := range proxies {
 		config.Endpoints = append(config.Endpoints, proxy.Endpoint)
 	}
 	return connectWith(t, config), proxies
 }
 
+func startProxies(t *testing.T, endpoints ...string) (proxies []*testcluster.Proxy) {
+	for _, endpoint := range endpoints {
+		proxy := must(testcluster.NewProxy(endpoint))
+		t.Cleanup(proxy.Close)
+		proxies = append(proxies, proxy)
+	}
+	return proxies
+}
+
 // preferred waits until the client knows the leader, and returns its index.
 func preferred(t *testing.T, client *Client) (leader int) {
 	eventually(t, "the client knows the leader", func() bool {
-		for index, m := range client.members {
+		for index, m := range client.members.all() {
 			if m.rank(true) < 0 {
 				leader = index
 				return true

@@ -2,10 +2,9 @@ package quorate
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"net"
-	"strconv"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,7 +35,7 @@ var dialOptions = []grpc.DialOption{
 	grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
 }
 
-// A member is the connection to one endpoint, and what the client knows about it. Its times are uptimes.
+// A member is the connection to one address, and what the client knows about it. Its times are uptimes.
 type member struct {
 	endpoint string
 	conn     *grpc.ClientConn
@@ -51,22 +50,27 @@ type member struct {
 	pipeline      *pipeline
 }
 
-func dial(endpoint string, security credentials.TransportCredentials) (*member, error) {
-	_, port, _ := net.SplitHostPort(endpoint)
-	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
-		return nil, fmt.Errorf("quorate: the endpoint %q does not have the form host:port", endpoint)
+func newMember(d *dialer, security credentials.TransportCredentials) (*member, error) {
+	m := &member{endpoint: d.endpoint.String()}
+	dial := func(ctx context.Context, _ string) (net.Conn, error) {
+		s, err := d.dial(ctx, m)
+		if err != nil {
+			return nil, err
+		}
+		m.prober.socket.Store(s)
+		return s, nil
 	}
 
-	m := &member{endpoint: endpoint}
-	options := append([]grpc.DialOption{grpc.WithTransportCredentials(security), grpc.WithContextDialer(m.prober.dial)}, dialOptions...)
-
-	// With passthrough, each reconnection looks the name up again.
-	conn, err := grpc.NewClient("passthrough:///"+endpoint, options...)
-	if err != nil {
-		return nil, fmt.Errorf("quorate: the endpoint %q: %w", endpoint, err)
+	// With passthrough, gRPC leaves the name to the dialer, and only sends it as the authority.
+	authority := m.endpoint
+	if d.endpoint.isSRV() {
+		authority = d.endpoint.host
 	}
-	m.conn = conn
-	return m, nil
+	options := append([]grpc.DialOption{grpc.WithTransportCredentials(security), grpc.WithContextDialer(dial)}, dialOptions...)
+
+	var err error
+	m.conn, err = grpc.NewClient("passthrough:///"+url.PathEscape(authority), options...)
+	return m, err
 }
 
 // Invoke implements [grpc.ClientConnInterface]. Its errors say whether the request was sent.
@@ -86,8 +90,9 @@ func (m *member) NewStream(
 	return m.conn.NewStream(ctx, desc, method, options...)
 }
 
-// followRole tracks whether the member leads, until ctx ends. That only saves a hop: any member accepts any call.
-func (m *member) followRole(ctx context.Context) {
+// followRole tracks whether the member leads, until the client is closed. That only saves a hop: any member accepts any call.
+func (c *Client) followRole(m *member) {
+	ctx := c.closed
 	request := &health.HealthCheckRequest{Service: "leader"}
 	for {
 		updates, err := health.NewHealthClient(m.conn).Watch(ctx, request, grpc.WaitForReady(true))

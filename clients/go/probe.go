@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"context"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,19 +24,11 @@ const (
 // A prober replaces a connection that has died silently, for example in a firewall. That can happen to all connections
 // at once, and gRPC's pings would notice it only after a lease has expired.
 type prober struct {
-	socket atomic.Pointer[net.Conn]
+	socket atomic.Pointer[socket]
 
 	running    sync.Mutex // also guards the fields below
 	timeout    time.Duration
 	replacedAt int64
-}
-
-func (p *prober) dial(ctx context.Context, address string) (net.Conn, error) {
-	socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
-	if err == nil {
-		p.socket.Store(&socket)
-	}
-	return socket, err
 }
 
 // probe closes the member's socket unless it responds to a trivial call. gRPC then connects again.
@@ -61,7 +52,7 @@ func (m *member) probe(ctx context.Context) {
 		return
 	}
 
-	(*socket).Close()
+	socket.Close()
 	p.timeout = min(2*p.timeout, probeTimeMax)
 	p.replacedAt = uptime()
 }

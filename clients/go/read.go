@@ -88,7 +88,7 @@ func (c *Client) Get(ctx context.Context, key string, options ...ReadOption) (*G
 
 func (c *Client) get(ctx context.Context, key string, r read) (*pb.RangeResponse, error) {
 	request := &pb.RangeRequest{Query: &pb.RangeQuery{Keys: oneKey(key), Revision: r.revision}, Consistency: r.consistency}
-	return call(ctx, c, r.plan, func(ctx context.Context, m *member) (*pb.RangeResponse, error) {
+	return c.call(ctx, r.plan, func(ctx context.Context, m *member) (*pb.RangeResponse, error) {
 		if len(key) > pipelinedBytesMax {
 			return pb.NewKvClient(m).Range(ctx, request)
 		}
@@ -134,7 +134,7 @@ func (c *Client) List(ctx context.Context, prefix string, options ...ReadOption)
 	}
 
 	f := feed[*pb.ScanResponse]{plan: r.plan, silenceMax: listSilenceMax, request: request, handle: collect, isFinite: true}
-	if err := follow(ctx, c, f); err != nil {
+	if err := c.follow(ctx, f); err != nil {
 		return nil, err
 	}
 	return &result, nil

@@ -33,8 +33,8 @@ type session struct {
 
 // write makes a call that is applied at most once. send gets the sequence number for each attempt. size is the length
 // of the request in bytes.
-func write[T response](
-	ctx context.Context, c *Client, size int, send func(context.Context, *member, *pb.SessionSeq) (T, error),
+func (c *Client) write[T response](
+	ctx context.Context, size int, send func(context.Context, *member, *pb.SessionSeq) (T, error),
 ) (T, error) {
 	var none T
 	p := plan{isWrite: true, patience: time.Duration(size) * hedgeDelayPerByte}
@@ -52,7 +52,7 @@ func write[T response](
 		}
 
 		number := s.begin()
-		value, err := call(ctx, c, p, func(ctx context.Context, m *member) (T, error) {
+		value, err := c.call(ctx, p, func(ctx context.Context, m *member) (T, error) {
 			return send(ctx, m, s.seq(number))
 		})
 		s.finish(number)
@@ -107,7 +107,7 @@ func (s *session) oldestAndNext() (uint64, uint64) {
 // openSession may leave further sessions behind if it is retried. They expire unused.
 func (c *Client) openSession() (*session, error) {
 	request := &pb.SessionOpenRequest{TtlMs: uint64(sessionTTL.Milliseconds())}
-	opened, err := call(context.Background(), c, plan{}, func(ctx context.Context, m *member) (*pb.SessionOpenResponse, error) {
+	opened, err := c.call(context.Background(), plan{}, func(ctx context.Context, m *member) (*pb.SessionOpenResponse, error) {
 		return pb.NewSessionClient(m).Open(ctx, request)
 	})
 	if err != nil {
@@ -154,7 +154,7 @@ func (c *Client) closeSession() {
 	}
 
 	request := &pb.SessionCloseRequest{SessionId: s.id}
-	_, _ = call(context.Background(), c, plan{}, func(ctx context.Context, m *member) (*pb.SessionCloseResponse, error) {
+	_, _ = c.call(context.Background(), plan{}, func(ctx context.Context, m *member) (*pb.SessionCloseResponse, error) {
 		return pb.NewSessionClient(m).Close(ctx, request)
 	})
 }

@@ -29,13 +29,13 @@ type feed[T response] struct {
 type opener[T any] func(context.Context, *member) (receive func() (T, error), err error)
 
 // follow passes messages to f.handle until that ends the call, or the stream is complete.
-func follow[T response](ctx context.Context, c *Client, f feed[T]) error {
+func (c *Client) follow[T response](ctx context.Context, f feed[T]) error {
 	var current *stream[T]
 	defer func() { current.hangUp() }()
 
 	for failures := 0; ; failures++ {
 		open := f.request()
-		next, err := call(ctx, c, f.plan, func(ctx context.Context, m *member) (*stream[T], error) {
+		next, err := c.call(ctx, f.plan, func(ctx context.Context, m *member) (*stream[T], error) {
 			return openStream(ctx, c, m, open)
 		})
 		if err != nil {

@@ -82,14 +82,17 @@ func transportSecurity(config Config) credentials.TransportCredentials {
 	return r
 }
 
-func (r *reloadingTLS) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (r *reloadingTLS) ClientHandshake(ctx context.Context, _ string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	// A certificate and its key are replaced one after the other. Until they match, the previous pair stays in use.
 	if f := r.files; f != nil && canReread(f.ca) && (f.cert == "" || canReread(f.cert) && canReread(f.key)) {
 		if config, err := f.read(); err == nil {
 			r.config.Store(config)
 		}
 	}
-	return credentials.NewTLS(r.config.Load()).ClientHandshake(ctx, authority, conn)
+
+	// Each SRV record has its own host, so the name comes from the socket instead of from gRPC's authority.
+	config := r.config.Load()
+	return credentials.NewTLS(config).ClientHandshake(ctx, cmp.Or(config.ServerName, conn.(*socket).host), conn)
 }
 
 func (r *reloadingTLS) Clone() credentials.TransportCredentials {

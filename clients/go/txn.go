@@ -154,7 +154,7 @@ func (c *Client) Txn(ctx context.Context, txn Txn, options ...WriteOption) (*Txn
 }
 
 func (c *Client) commit(ctx context.Context, txn *pb.Txn, o writeOptions) (*pb.TxnResponse, error) {
-	return write(ctx, c, proto.Size(txn), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.TxnResponse, error) {
+	return c.write(ctx, proto.Size(txn), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.TxnResponse, error) {
 		return pb.NewKvClient(m).Txn(ctx, &pb.TxnRequest{Txn: txn, WriteOptions: o.forAttempt(seq)})
 	})
 }

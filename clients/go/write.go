@@ -69,7 +69,7 @@ func (c *Client) Put(ctx context.Context, key, value string, options ...WriteOpt
 		return &PutResponse{Revision: done.Revision}, nil
 	}
 
-	done, err := write(ctx, c, len(value), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.PutResponse, error) {
+	done, err := c.write(ctx, len(value), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.PutResponse, error) {
 		request := &pb.PutRequest{Key: []byte(key), Value: []byte(value), WriteOptions: o.forAttempt(seq)}
 		if proto.Size(request) > pipelinedBytesMax {
 			return pb.NewKvClient(m).Put(ctx, request)
@@ -102,7 +102,7 @@ func (c *Client) delete(ctx context.Context, keys *pb.Keys, o writeOptions) (*De
 		return nil, errInvalid("a deletion cannot have a TTL")
 	}
 
-	done, err := write(ctx, c, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.DeleteResponse, error) {
+	done, err := c.write(ctx, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.DeleteResponse, error) {
 		return pb.NewKvClient(m).Delete(ctx, &pb.DeleteRequest{Keys: keys, WriteOptions: o.forAttempt(seq)})
 	})
 	if err != nil {

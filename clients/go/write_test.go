@@ -95,7 +95,7 @@ func TestARejectionIsDefiniteOnceAllAttemptsHaveIt(t *testing.T) {
 	late := preferred(t, client)
 	proxies[late].HoldResponsesAfter(0)
 	put := inBackground(func() (*PutResponse, error) { return client.Put(ctx, "", "") })
-	eventually(t, "the put is hedged", func() bool { return client.members[late].failedAt.Load() != 0 })
+	eventually(t, "the put is hedged", func() bool { return client.members.all()[late].failedAt.Load() != 0 })
 	proxies[late].Heal()
 	hasReason(t, errorOf(put()), "invalid")
 }
@@ -112,7 +112,7 @@ func TestAnOutcomeIsUnknownOnlyIfTheWriteWasSent(t *testing.T) {
 	eventually(t, "the write is applied", func() bool { return must(direct.Get(ctx, key)).Value == "1" })
 	proxies[0].Close()
 	eventually(t, "a retry is refused", func() bool {
-		failure := client.members[0].failure.Load()
+		failure := client.members.all()[0].failure.Load()
 		return failure != nil && strings.Contains(failure.Message, "refused")
 	})
 	cancel()
@@ -172,7 +172,7 @@ func TestTTLsLeaveNoLeaseBehind(t *testing.T) {
 
 	eventually(t, "one lease is left", func() bool {
 		count := 0
-		for _, lease := range must(pb.NewLeaseClient(client.members[0]).List(ctx, &pb.LeaseListRequest{})).Leases {
+		for _, lease := range must(pb.NewLeaseClient(client.members.all()[0]).List(ctx, &pb.LeaseListRequest{})).Leases {
 			if milliseconds(lease.TtlMs) == ttl {
 				count++
 			}
@@ -191,7 +191,7 @@ func TestAWaitingWriteDoesNotBorrowTheUnknownOutcomeOfAnother(t *testing.T) {
 	t.Parallel()
 	client, proxies := connectByProxies(t, shared.Endpoints[0])
 	proxies[0].Silence()
-	client.members[0].noteFailure(&Error{Reason: "unknown_outcome", MaybeApplied: true})
+	client.members.all()[0].noteFailure(&Error{Reason: "unknown_outcome", MaybeApplied: true})
 
 	// This write gives up while it waits for the session.
 	ctx, cancel := context.WithCancel(t.Context())
