@@ -23,7 +23,7 @@ type Client struct {
 	token   lazy[string]
 	session lazy[*session]
 
-	clusterID atomic.Uint64 // from the first response; members of other clusters then reject the client
+	clusterID atomic.Uint64 // configured, or from the first response; members of other clusters reject it
 	revision  atomic.Uint64 // the highest in any response
 	warnedAt  atomic.Int64  // see uptime
 
@@ -52,6 +52,7 @@ func New(config Config) (*Client, error) {
 		config.lookUp = lookUp
 	}
 	c := &Client{config: config, secret: secret}
+	c.clusterID.Store(config.ClusterID)
 	c.closed, c.stop = context.WithCancelCause(context.Background())
 
 	if err := c.connect(); err != nil {
@@ -59,6 +60,12 @@ func New(config Config) (*Client, error) {
 		return nil, err
 	}
 	return c, nil
+}
+
+// ClusterID returns the id of the client's cluster, or 0 if none was configured and no member has responded yet. Store
+// it with a revision, and pass it as [Config.ClusterID] to the client that resumes there.
+func (c *Client) ClusterID() uint64 {
+	return c.clusterID.Load()
 }
 
 // Close ends all calls and watches with [ErrClosed], and stops the client's goroutines. It waits for the cluster

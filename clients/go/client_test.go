@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"testing"
@@ -83,6 +84,22 @@ func TestAClientStaysWithItsCluster(t *testing.T) {
 	client.clusterID.Add(1)
 	hasReason(t, errorOf(client.Get(ctx, key)), "wrong_cluster")
 	hasReason(t, errorOf(client.Put(ctx, key, "")), "wrong_cluster")
+}
+
+func TestAClientThatKnowsItsClusterNeverUsesAnother(t *testing.T) {
+	ctx, direct, name := begin(t)
+	must(direct.Lock(ctx, name))
+	other := startCluster(t)
+
+	id := regexp.MustCompile(`"cluster_id": ?"?(\d+)`).FindStringSubmatch(run(t, shared, "put", name, "", "-o", "json"))[1]
+	equal(t, fmt.Sprint(direct.ClusterID()), id)
+
+	config := must(configOf("CLUSTER_ID="+id, "ENDPOINTS="+other.Endpoints[0]+","+shared.Endpoints[0]))
+	is(t, errorOf(connectWith(t, config).TryLock(ctx, name)), ErrLocked)
+
+	config.Endpoints = other.Endpoints
+	hasReason(t, errorOf(connectWith(t, config).TryLock(ctx, name)), "wrong_cluster")
+	equal(t, errorOf(configOf("CLUSTER_ID=0x"+id)) != nil, true)
 }
 
 func TestTLSAndLogins(t *testing.T) {

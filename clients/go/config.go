@@ -15,6 +15,11 @@ type Config struct {
 	// the endpoints must lead to all of them, directly or through a load balancer.
 	Endpoints []string
 
+	// ClusterID makes the client reject the members of any other cluster, for example at an address that was reused.
+	// `quorate status -o json` prints it as cluster_id, and [Client.ClusterID] returns it. With 0, the client stays with
+	// the first cluster that responds.
+	ClusterID uint64
+
 	// TLS encrypts the connections, unless it is nil. Each member's certificate must name the host of its endpoint,
 	// or ServerName if that is set. Use GetClientCertificate for a certificate that is renewed while the program runs.
 	TLS *tls.Config

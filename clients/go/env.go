@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strconv"
 	"strings"
 )
 
 // NewFromEnv returns a client that is configured by these variables, which the quorate command reads too:
 //
 //	QUORATE_ENDPOINTS        host:port,… (default: the members of `quorate cluster start`)
+//	QUORATE_CLUSTER_ID       use only the cluster with this id, a decimal number
 //	QUORATE_CLIENT_TLS_CA    use TLS, and trust the certificates in this file
 //	QUORATE_CLIENT_TLS_CERT  the file of the client's certificate
 //	QUORATE_CLIENT_TLS_KEY   the file of its private key
@@ -34,6 +36,13 @@ func configFrom(getenv func(string) string) (config Config, err error) {
 	config.Endpoints = splitEndpoints(cmp.Or(getenv("QUORATE_ENDPOINTS"), "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"))
 	if len(config.Endpoints) == 0 {
 		return Config{}, errors.New("quorate: QUORATE_ENDPOINTS is empty: list members as host:port")
+	}
+
+	if id := unquote(getenv("QUORATE_CLUSTER_ID")); id != "" {
+		// No cluster has the id 0, and it must not turn the check off.
+		if config.ClusterID, err = strconv.ParseUint(id, 10, 64); err != nil || config.ClusterID == 0 {
+			return Config{}, fmt.Errorf("quorate: QUORATE_CLUSTER_ID is %q, but must be the decimal cluster_id of `quorate status`", id)
+		}
 	}
 
 	files := tlsFiles{getenv("QUORATE_CLIENT_TLS_CA"), getenv("QUORATE_CLIENT_TLS_CERT"), getenv("QUORATE_CLIENT_TLS_KEY")}

@@ -109,6 +109,7 @@ func fromDetail(detail *pb.ErrorDetail, message string) *Error {
 	case "too_stale", "future_revision":
 		e.remedy = askEachOnce
 	case "wrong_cluster":
+		e.Message += " (after a restore or a rebuild, create a new client)"
 		e.remedy = skipMember
 	case "overloaded":
 		e.remedy = backOff

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	}
 	defer shared.Stop()
 
-	for _, name := range []string{"USER", "CLIENT_TLS_CA", "CLIENT_TLS_CERT", "CLIENT_TLS_KEY"} {
+	for _, name := range []string{"USER", "TOKEN", "TOKEN_FILE", "CLUSTER_ID", "CLIENT_TLS_CA", "CLIENT_TLS_CERT", "CLIENT_TLS_KEY"} {
 		os.Unsetenv("QUORATE_" + name)
 	}
 	os.Setenv("QUORATE_ENDPOINTS", shared.Env["QUORATE_ENDPOINTS"])

@@ -45,6 +45,7 @@ type member struct {
 	answeredAt atomic.Int64 // the last success of a call that needs the leader
 	failedAt   atomic.Int64 // the last failure since then
 	failure    atomic.Pointer[Error]
+	isForeign  atomic.Bool // whether the current socket leads to another cluster or program
 
 	pipelineMutex sync.Mutex
 	pipeline      *pipeline
@@ -58,6 +59,7 @@ func newMember(d *dialer, security credentials.TransportCredentials) (*member, e
 			return nil, err
 		}
 		m.prober.socket.Store(s)
+		m.isForeign.Store(false)
 		return s, nil
 	}
 
@@ -118,6 +120,10 @@ func (m *member) rank(prefersLeader bool) int64 {
 	leadsSince := m.leadsSince.Load()
 	failedAt := m.failedAt.Load()
 
+	// The leader of another cluster claims to lead too.
+	if m.isForeign.Load() {
+		return math.MaxInt64
+	}
 	if prefersLeader && leadsSince != 0 && !isRecent(failedAt, leaderAvoidance) {
 		return -leadsSince
 	}
@@ -127,6 +133,7 @@ func (m *member) rank(prefersLeader bool) int64 {
 func (m *member) noteAnswer() {
 	m.answeredAt.Store(uptime())
 	m.failedAt.Store(0)
+	m.isForeign.Store(false)
 }
 
 func (m *member) noteFailure(failure *Error) {
@@ -135,6 +142,9 @@ func (m *member) noteFailure(failure *Error) {
 		failure = &Error{Reason: "connection", Message: m.endpoint + " has failed to complete an earlier write"}
 	}
 
+	if failure.remedy == skipMember {
+		m.isForeign.Store(true)
+	}
 	m.failure.Store(failure)
 	m.failedAt.Store(uptime())
 }
