@@ -44,7 +44,7 @@ func (c *Client) acquire(ctx context.Context, a acquisition, options []LockOptio
 		if !mayQueueAgain || ctx.Err() != nil || c.closed.Err() != nil {
 			return h, withOutcome(err, false)
 		}
-		if !sleep(ctx, backoff(attempts)) {
+		if !sleep(ctx, pauseAfter(attempts)) {
 			return nil, interrupted(ctx, nil)
 		}
 	}

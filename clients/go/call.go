@@ -13,12 +13,6 @@ import (
 )
 
 const (
-	// hedgeDelay is how long a member may be silent before a call also asks another one.
-	hedgeDelay = 200 * time.Millisecond
-
-	// hedgeDelayPerByte lets a large request arrive on a link of 2 Mbit/s.
-	hedgeDelayPerByte = 4 * time.Microsecond
-
 	// writeTimeMin is the least time in which a write is retried. A retry that timed out would replace a definite
 	// error with an unknown outcome.
 	writeTimeMin = 100 * time.Millisecond
@@ -32,29 +26,19 @@ const (
 
 // A plan says how to make a call. The zero value suits a linearizable read.
 type plan struct {
-	isWrite  bool          // an attempt without a response makes the outcome unknown
-	isLocal  bool          // any member can answer without the leader
-	isUrgent bool          // hedge even while the member answers other calls
-	isLogin  bool          // send no token
-	patience time.Duration // added to hedgeDelay
+	lane    lane
+	isWrite bool // an attempt without a response makes the outcome unknown
 }
 
 type response interface {
 	GetHeader() *pb.Header
 }
 
-// call runs send on one member after another, until it succeeds, fails for good, or ctx ends. If a member is silent,
+// call runs send on one member after another, until it succeeds, fails for good, or ctx ends. If a member is late,
 // the next attempt runs beside it, so send must be safe to repeat. All attempts have ended when call returns.
 func (c *Client) call[T response](ctx context.Context, p plan, send func(context.Context, *member) (T, error)) (T, error) {
 	attempts, cancel := context.WithCancel(ctx)
-	r := &race[T]{
-		client:   c,
-		plan:     p,
-		send:     send,
-		began:    time.Now(),
-		states:   make([]attemptState, len(c.members.all())),
-		outcomes: make(chan outcome[T], 1),
-	}
+	r := &race[T]{client: c, plan: p, send: send, began: uptime(), outcomes: make(chan outcome[T], 1)}
 
 	value, err := r.run(attempts)
 	cancel()
@@ -66,23 +50,28 @@ func (c *Client) call[T response](ctx context.Context, p plan, send func(context
 	return value, nil
 }
 
-// A race is the state of one call. In each round, it tries every member at most once.
+// A race is the state of one call. In each round, it tries every member at most once. It has no timer: the members'
+// monitors tell it when to hedge, and the client's back-offs when to begin the next round.
 type race[T response] struct {
 	client *Client
 	plan   plan
 	send   func(context.Context, *member) (T, error)
-	began  time.Time
+	began  int64
 
 	states   []attemptState // by member
 	outcomes chan outcome[T]
 	newest   int // the member of the latest attempt
 
-	rounds, hedges, logins int
-	skipped                int    // the members of this round that belong to another cluster
-	refusal                *Error // the result if this round ends without a success
-	rejection              *Error // the result if no pending attempt succeeds
-	failure                *Error // the most informative one so far
-	maybeApplied           bool
+	// These channels prompt the next attempt. Those that do not apply are nil.
+	hedges, overtaken, resumed <-chan struct{}
+
+	rounds, logins int
+	skipped        int      // the members of this round that belong to another cluster
+	refusal        *Error   // the result if this round ends without a success
+	rejection      *Error   // the result if no pending attempt succeeds
+	failure        *Error   // the most informative one so far
+	limit          *backoff // that of the last limit that the call has met
+	maybeApplied   bool
 }
 
 type attemptState uint8
@@ -95,6 +84,7 @@ const (
 
 type outcome[T any] struct {
 	member int
+	began  int64
 	token  string
 	value  T
 	err    *Error
@@ -103,20 +93,25 @@ type outcome[T any] struct {
 func (r *race[T]) run(ctx context.Context) (T, error) {
 	var none T
 
-	wait, err := r.start(ctx)
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-
+	err := r.start(ctx)
 	for err == nil {
 		select {
 		case <-ctx.Done():
-			return none, interrupted(ctx, r.failure)
+			return none, r.errInterrupted(ctx)
 
 		case <-r.client.closed.Done():
 			return none, errClosed()
 
-		case <-timer.C:
-			wait, err = r.onTimer(ctx)
+		case <-r.hedges:
+			err = r.hedge(ctx)
+
+		case <-r.overtaken:
+			r.overtaken = nil
+			err = r.hedge(ctx)
+
+		case <-r.resumed:
+			r.resumed = nil
+			err = r.start(ctx)
 
 		case o := <-r.outcomes:
 			r.record(o)
@@ -124,69 +119,68 @@ func (r *race[T]) run(ctx context.Context) (T, error) {
 				r.onSuccess(o)
 				return o.value, nil
 			}
-			wait, err = r.onFailure(ctx, o)
+			err = r.onFailure(ctx, o)
 		}
-		timer.Reset(wait)
 	}
 	return none, err
 }
 
-// start begins an attempt on the best member that is left, or ends the round. It returns the time until the next step.
-func (r *race[T]) start(ctx context.Context) (time.Duration, error) {
+// start begins an attempt on the best member that is left, or ends the round.
+func (r *race[T]) start(ctx context.Context) error {
 	if ctx.Err() != nil {
-		return 0, interrupted(ctx, r.failure)
+		return r.errInterrupted(ctx)
 	}
 	if r.client.closed.Err() != nil {
-		return 0, errClosed()
+		return errClosed()
 	}
 
 	// Another member may accept the write that one has rejected, so the outcome is known only when all have responded.
-	if r.rejection != nil && slices.Contains(r.states, pending) {
-		return r.patience(), nil
+	if r.rejection != nil && !slices.Contains(r.states, pending) {
+		return r.rejection
 	}
-	if r.rejection != nil {
-		return 0, r.rejection
-	}
-
-	if deadline, ok := ctx.Deadline(); ok && r.plan.isWrite && r.failure != nil && time.Until(deadline) < writeTimeMin {
-		return writeTimeMin, nil
+	deadline, hasDeadline := ctx.Deadline()
+	isTooLate := hasDeadline && r.plan.isWrite && r.failure != nil && time.Until(deadline) < writeTimeMin
+	if r.rejection != nil || r.resumed != nil || isTooLate {
+		r.hedges, r.overtaken = nil, nil
+		return nil
 	}
 
 	index := r.choose()
 	if index < 0 {
-		return r.endRound()
+		return r.endRound(ctx)
 	}
 
 	ctx, token, err := r.withMetadata(ctx)
 	if err != nil {
-		return 0, err
+		return err
 	}
 
-	r.states[index] = pending
-	r.newest = index
-	go func() {
-		m := r.client.members.all()[index]
-		value, err := r.send(ctx, m)
+	m := r.client.members.all()[index]
+	b := m.beginAttempt(r.plan.lane)
+	r.states[index], r.newest = pending, index
+	r.hedges, r.overtaken = b.hedges, b.overtaken.next()
 
-		o := outcome[T]{member: index, token: token, value: value}
-		if err != nil {
+	go func() {
+		o := outcome[T]{member: index, began: uptime(), token: token}
+		value, err := r.send(ctx, m)
+		if o.value = value; err != nil {
 			o.err = fromStatus(err, m.endpoint, true)
 		}
+
+		b.end(o.err, ctx.Err() != nil)
 		r.outcomes <- o
 	}()
-	return r.patience(), nil
+	return nil
 }
 
 // choose returns the best member that this round has not tried, or -1.
 func (r *race[T]) choose() int {
 	members := r.client.members.all()
-	for len(r.states) < len(members) {
-		r.states = append(r.states, untried)
-	}
+	r.states = append(r.states, make([]attemptState, len(members)-len(r.states))...)
 
 	best, bestRank := -1, int64(0)
 	for index, m := range members {
-		if rank := m.rank(!r.plan.isLocal); r.states[index] == untried && (best < 0 || rank < bestRank) {
+		if rank := m.rank(r.plan.lane != localLane); r.states[index] == untried && (best < 0 || rank < bestRank) {
 			best, bestRank = index, rank
 		}
 	}
@@ -200,7 +194,7 @@ func (r *race[T]) withMetadata(ctx context.Context) (_ context.Context, token st
 		fields.Set("x-quorate-cluster-id", strconv.FormatUint(id, 10))
 	}
 
-	if r.client.secret != nil && !r.plan.isLogin {
+	if r.client.secret != nil && r.plan.lane != loginLane {
 		if token, err = r.client.token.get(ctx, r.client, r.client.newToken); err != nil {
 			return nil, "", err
 		}
@@ -209,17 +203,29 @@ func (r *race[T]) withMetadata(ctx context.Context) (_ context.Context, token st
 	return metadata.NewOutgoingContext(ctx, fields), token, nil
 }
 
-// patience grows with each hedge, so that a slow cluster does not get every call from every member.
-func (r *race[T]) patience() time.Duration {
-	if r.plan.isUrgent {
-		return hedgeDelay
-	}
-	return (hedgeDelay + r.plan.patience) << min(r.hedges, 2)
+func (r *race[T]) hedge(ctx context.Context) error {
+	r.failure = cmp.Or(r.failure, r.client.members.all()[r.newest].errSilent())
+	return r.start(ctx)
 }
 
-func (r *race[T]) endRound() (time.Duration, error) {
+func (r *race[T]) endRound(ctx context.Context) error {
 	if r.refusal != nil {
-		return 0, r.refusal
+		return r.refusal
+	}
+	r.skipped = 0
+
+	// If every member has an attempt pending, there is nothing to repeat until one of them fails.
+	if slices.Contains(r.states, failed) {
+		r.pause(ctx, r.client.backoffs.lanes[r.plan.lane], 0)
+	}
+	r.warnIfSlow()
+	return nil
+}
+
+// pause begins a new round once b allows it. Pending attempts can still succeed in the meantime.
+func (r *race[T]) pause(ctx context.Context, b *backoff, retryAfter time.Duration) {
+	if r.resumed != nil {
+		return
 	}
 
 	for index, state := range r.states {
@@ -227,31 +233,22 @@ func (r *race[T]) endRound() (time.Duration, error) {
 			r.states[index] = untried
 		}
 	}
-	r.skipped = 0
-	r.rounds++
 
+	resumed, rounds := make(chan struct{}), r.rounds
+	r.hedges, r.overtaken, r.resumed = nil, nil, resumed
+	r.rounds++
+	go func() {
+		b.wait(ctx, rounds, retryAfter)
+		close(resumed)
+	}()
+}
+
+func (r *race[T]) warnIfSlow() {
 	c := r.client
-	if r.failure != nil && time.Since(r.began) > warningInterval && !isRecent(c.warnedAt.Load(), warningInterval) {
+	if r.failure != nil && !isRecent(r.began, warningInterval) && !isRecent(c.warnedAt.Load(), warningInterval) {
 		c.warnedAt.Store(uptime())
 		c.config.Logger.Warn("quorate: waiting for the cluster", "reason", r.failure.Reason, "error", r.failure.Message)
 	}
-	return backoff(r.rounds - 1), nil
-}
-
-func (r *race[T]) onTimer(ctx context.Context) (time.Duration, error) {
-	if r.states[r.newest] == pending {
-		// A member that answers other calls is only busy, and a hedge would add to its load.
-		m := r.client.members.all()[r.newest]
-		if !r.plan.isUrgent && isRecent(m.answeredAt.Load(), r.patience()) {
-			return r.patience(), nil
-		}
-
-		m.noteFailure(m.errSilent())
-		r.failure = cmp.Or(r.failure, m.errSilent())
-		r.hedges++
-		r.client.spawn(func() { m.probe(r.client.closed) })
-	}
-	return r.start(ctx)
 }
 
 func (r *race[T]) record(o outcome[T]) {
@@ -262,25 +259,39 @@ func (r *race[T]) record(o outcome[T]) {
 }
 
 func (r *race[T]) onSuccess(o outcome[T]) {
-	r.client.learn(o.value.GetHeader())
-	if !r.plan.isLocal && !r.plan.isLogin {
-		r.client.members.all()[o.member].noteAnswer()
+	c, members := r.client, r.client.members.all()
+	c.learn(o.value.GetHeader())
+	c.backoffs.noteSuccess(r.plan.lane, r.limit)
+	if r.plan.lane == leaderLane || r.plan.lane == renewalLane {
+		members[o.member].noteAnswer()
+	}
+
+	// A member that has answered nothing during a whole call to another is the cause of the delay.
+	for index, state := range r.states {
+		if b := &members[index].backlogs[r.plan.lane]; state == pending && b.answeredAt.Load() < o.began {
+			b.overtaken.fire()
+		}
 	}
 }
 
-func (r *race[T]) onFailure(ctx context.Context, o outcome[T]) (time.Duration, error) {
+func (r *race[T]) onFailure(ctx context.Context, o outcome[T]) error {
 	// The caller's own deadline says nothing about the member.
 	if ctx.Err() != nil && o.err.Reason == "connection" {
-		return 0, interrupted(ctx, r.failure)
+		return r.errInterrupted(ctx)
 	}
 	if r.failure == nil || r.failure.Reason == "connection" || o.err.Reason != "connection" {
 		r.failure = o.err
 	}
 
+	// Only a cluster that serves can give these responses.
+	if isFinalRefusal(o.err) || o.err.Reason == "session_expired" {
+		r.client.backoffs.noteSuccess(r.plan.lane, r.limit)
+	}
+
 	switch o.err.remedy {
 	case giveUp:
 		if !r.plan.isWrite || isFinalRefusal(o.err) {
-			return 0, o.err
+			return o.err
 		}
 		r.rejection = o.err
 		return r.start(ctx)
@@ -288,28 +299,45 @@ func (r *race[T]) onFailure(ctx context.Context, o outcome[T]) (time.Duration, e
 	case logIn:
 		r.logins++
 		if o.token == "" || r.logins > loginsMax {
-			return 0, o.err
+			return o.err
 		}
 		r.client.token.discard(o.token)
 		r.states[o.member] = untried
 		return r.start(ctx)
 
 	case backOff:
-		r.rounds++
-		return o.err.retryAfter + backoff(r.rounds-1), nil
+		r.limit = r.client.backoffs.ofLimit(o.err.limit)
+		if r.plan.lane == renewalLane {
+			r.pause(ctx, r.client.backoffs.lanes[renewalLane], 0)
+		} else {
+			r.pause(ctx, r.limit, o.err.retryAfter)
+		}
+		r.warnIfSlow()
+		return nil
 
 	case askEachOnce:
 		r.refusal = o.err
 
 	case skipMember:
 		r.skipped++
-		if r.skipped == len(r.client.members.all()) {
-			return 0, o.err
-		}
 	}
 
-	r.client.members.all()[o.member].noteFailure(o.err)
+	members := r.client.members.all()
+	r.client.noteFailure(members[o.member], o.err)
+	if r.skipped == len(members) {
+		return o.err
+	}
 	return r.start(ctx)
+}
+
+// errInterrupted names the failure that the call was retrying, or else the one that delays other calls too.
+func (r *race[T]) errInterrupted(ctx context.Context) error {
+	if r.failure == nil && len(r.states) > 0 && r.states[r.newest] == pending {
+		if m := r.client.members.all()[r.newest]; m.failedAt.Load() > r.began {
+			return interrupted(ctx, m.failure.Load())
+		}
+	}
+	return interrupted(ctx, r.failure)
 }
 
 // drain waits for the attempts that were cancelled, because they too may have been applied.

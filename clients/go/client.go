@@ -16,16 +16,19 @@ const cleanUpWait = time.Second
 
 // A Client is a connection to a cluster. It is safe for concurrent use.
 type Client struct {
-	config  Config
-	members memberList
+	config   Config
+	members  memberList
+	backoffs *backoffs
+	uploads  uploads
 
 	secret  *secret // nil if the client sends no token
 	token   lazy[string]
 	session lazy[*session]
 
-	clusterID atomic.Uint64 // configured, or from the first response; members of other clusters reject it
-	revision  atomic.Uint64 // the highest in any response
-	warnedAt  atomic.Int64  // see uptime
+	clusterID    atomic.Uint64 // configured, or from the first response; members of other clusters reject it
+	revision     atomic.Uint64 // the highest in any response
+	warnedAt     atomic.Int64  // an uptime
+	largeValueAt atomic.Int64  // when a get last returned a large value
 
 	closed context.Context
 	stop   context.CancelCauseFunc
@@ -51,7 +54,7 @@ func New(config Config) (*Client, error) {
 	if config.lookUp == nil {
 		config.lookUp = lookUp
 	}
-	c := &Client{config: config, secret: secret}
+	c := &Client{config: config, secret: secret, backoffs: newBackoffs()}
 	c.clusterID.Store(config.ClusterID)
 	c.closed, c.stop = context.WithCancelCause(context.Background())
 

@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"context"
-	"math/rand/v2"
 	"time"
 )
 
@@ -20,12 +19,6 @@ func isRecent(then int64, limit time.Duration) bool {
 
 func milliseconds(count uint64) time.Duration {
 	return time.Duration(count) * time.Millisecond
-}
-
-// backoff returns the pause after this many earlier pauses: up to 20 ms at first, and up to 500 ms in the end.
-func backoff(pauses int) time.Duration {
-	full := min(20*time.Millisecond<<min(pauses, 5), 500*time.Millisecond)
-	return full/2 + rand.N(full/2)
 }
 
 // sleep returns false if ctx ends first.

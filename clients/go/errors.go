@@ -52,6 +52,7 @@ type Error struct {
 	causes     []error
 	remedy     remedy
 	retryAfter time.Duration
+	limit      string // the name of the limit that was reached
 }
 
 func (e *Error) Error() string {
@@ -79,6 +80,15 @@ func (e *Error) Unwrap() []error {
 	return e.causes
 }
 
+// isUnableToServe reports whether e is about the state of one member, which another one may not share.
+func (e *Error) isUnableToServe() bool {
+	switch e.Reason {
+	case "no_leader", "no_quorum", "not_ready", "stopped", "removed", "wrong_cluster":
+		return true
+	}
+	return false
+}
+
 // A remedy says what may help after an attempt has failed.
 type remedy int
 
@@ -98,6 +108,7 @@ func fromDetail(detail *pb.ErrorDetail, message string) *Error {
 		Message:      message,
 		MaybeApplied: detail.GetMaybeCommitted(),
 		retryAfter:   milliseconds(detail.GetRetryAfterMs()),
+		limit:        detail.GetLimit().GetName(),
 	}
 	if detail.GetReason() == pb.Reason_INVALID && detail.GetSubject() != "" {
 		e.Reason = detail.GetSubject()

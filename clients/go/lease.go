@@ -181,7 +181,7 @@ type renewal struct {
 
 // keepAlive renews a lease once. Each attempt has its own stream, because a long one goes silent with its member.
 func (c *Client) keepAlive(ctx context.Context, id uint64) (renewal, error) {
-	return c.call(ctx, plan{isUrgent: true}, func(ctx context.Context, m *member) (renewal, error) {
+	return c.call(ctx, plan{lane: renewalLane}, func(ctx context.Context, m *member) (renewal, error) {
 		sent := time.Now()
 		responses, err := pb.NewLeaseClient(m).KeepAlive(ctx)
 		if err != nil {

@@ -149,7 +149,7 @@ func (h *hold) removeThroughOutages(ctx context.Context) error {
 		err := h.remove(ctx)
 
 		// An outage that outlasts the client's session leaves the outcome unknown, but a second removal is harmless.
-		if !errors.Is(err, ErrUnknownOutcome) || !sleep(h.lease.client.closed, backoff(attempts)) {
+		if !errors.Is(err, ErrUnknownOutcome) || !sleep(h.lease.client.closed, pauseAfter(attempts)) {
 			return err
 		}
 	}

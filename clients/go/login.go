@@ -3,7 +3,6 @@ package quorate
 import (
 	"context"
 	"strings"
-	"time"
 
 	"quorate.invalid/quorate/internal/pb"
 )
@@ -38,10 +37,7 @@ func checkToken(token string) (string, error) {
 // logIn exchanges the password for a token.
 func (c *Client) logIn(password string) (string, error) {
 	request := &pb.LoginRequest{User: c.config.Username, Password: password}
-
-	// Checking a password is slow on purpose, and members count the failures, so a login is hedged late.
-	p := plan{isLogin: true, patience: time.Second}
-	login, err := c.call(context.Background(), p, func(ctx context.Context, m *member) (*pb.LoginResponse, error) {
+	login, err := c.call(context.Background(), plan{lane: loginLane}, func(ctx context.Context, m *member) (*pb.LoginResponse, error) {
 		return pb.NewAuthClient(m).Login(ctx, request)
 	})
 

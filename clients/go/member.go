@@ -30,7 +30,8 @@ var dialOptions = []grpc.DialOption{
 	grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
 	// With dynamic windows, gRPC follows most responses with a ping.
 	grpc.WithStaticStreamWindowSize(2 << 20),
-	grpc.WithStaticConnWindowSize(16 << 20),
+	// This bounds the downloads that are ahead of a renewal's response.
+	grpc.WithStaticConnWindowSize(2 << 20),
 	// The members limit the size of a response.
 	grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
 }
@@ -39,26 +40,33 @@ var dialOptions = []grpc.DialOption{
 type member struct {
 	endpoint string
 	conn     *grpc.ClientConn
-	prober   prober
+	socket   atomic.Pointer[socket]
+
+	backlogs    [laneCount]backlog
+	isUnwatched atomic.Bool // whether the monitor needs waking
+	wakeMonitor chan struct{}
 
 	leadsSince atomic.Int64
-	answeredAt atomic.Int64 // the last success of a call that needs the leader
-	failedAt   atomic.Int64 // the last failure since then
+	failedAt   atomic.Int64 // the last failure, unless a call that needs the leader has succeeded since
 	failure    atomic.Pointer[Error]
 	isForeign  atomic.Bool // whether the current socket leads to another cluster or program
 
 	pipelineMutex sync.Mutex
-	pipeline      *pipeline
+	gets, puts    *pipeline
 }
 
 func newMember(d *dialer, security credentials.TransportCredentials) (*member, error) {
-	m := &member{endpoint: d.endpoint.String()}
+	m := &member{endpoint: d.endpoint.String(), wakeMonitor: make(chan struct{}, 1)}
+	for lane := range laneCount {
+		m.backlogs[lane].hedges = make(chan struct{})
+	}
+
 	dial := func(ctx context.Context, _ string) (net.Conn, error) {
 		s, err := d.dial(ctx, m)
 		if err != nil {
 			return nil, err
 		}
-		m.prober.socket.Store(s)
+		m.socket.Store(s)
 		m.isForeign.Store(false)
 		return s, nil
 	}
@@ -130,8 +138,16 @@ func (m *member) rank(prefersLeader bool) int64 {
 	return failedAt
 }
 
+// beginAttempt returns the backlog in which the caller must end its attempt.
+func (m *member) beginAttempt(lane lane) *backlog {
+	m.backlogs[lane].begin()
+	if m.isUnwatched.Load() {
+		notify(m.wakeMonitor)
+	}
+	return &m.backlogs[lane]
+}
+
 func (m *member) noteAnswer() {
-	m.answeredAt.Store(uptime())
 	m.failedAt.Store(0)
 	m.isForeign.Store(false)
 }

@@ -56,6 +56,7 @@ func (c *Client) addMember(d *dialer, security credentials.TransportCredentials)
 	}
 	c.members.add(m)
 
+	c.spawn((&monitor{client: c, member: m}).run)
 	isOpen := c.spawn(func() {
 		defer m.conn.Close()
 		c.followRole(m)

@@ -21,6 +21,10 @@ const (
 	// A larger request gets a stream of its own, so that it delays no others.
 	pipelinedBytesMax = 1500
 
+	// After a value of this size, each get has a stream of its own for a while, so that small values pass large ones.
+	largeValueBytesMin = 64 << 10
+	largeValueMemory   = 10 * time.Second
+
 	// batchCallsMax keeps a message within the 64 KiB that every member accepts.
 	batchCallsMax = 32
 
@@ -32,8 +36,8 @@ const (
 	messagePrefixBytes = 5
 )
 
-// A pipeline carries concurrent gets and puts to one member in batches, which costs both sides much less than a
-// stream for each.
+// A pipeline carries concurrent gets, or concurrent puts, to one member in batches, which costs both sides much less
+// than a stream for each. Its responses arrive in order, so a put must not share one with a get of a large value.
 //
 // It takes new calls until it is retired, and ends after its last response. A member cannot cancel a single call, so a
 // caller that gives up retires the pipeline, and the whole stream is cancelled once nobody waits for it.
@@ -64,7 +68,7 @@ func (c *Client) viaPipeline(ctx context.Context, m *member, call *pb.PipelineCa
 	}
 
 	for {
-		p := c.pipelineTo(ctx, m)
+		p := c.pipelineTo(ctx, m, call.GetPut() != nil)
 		request := p.register(call)
 		if request == nil {
 			continue
@@ -116,13 +120,17 @@ func (p *pipeline) await(ctx context.Context, m *member, request *pipelined) (*p
 }
 
 // pipelineTo returns the member's pipeline. It opens a new one if the last is retired, or has other metadata than ctx.
-func (c *Client) pipelineTo(ctx context.Context, m *member) *pipeline {
+func (c *Client) pipelineTo(ctx context.Context, m *member, isForPuts bool) *pipeline {
+	current := &m.gets
+	if isForPuts {
+		current = &m.puts
+	}
 	fields, _ := metadata.FromOutgoingContext(ctx)
 
 	m.pipelineMutex.Lock()
 	defer m.pipelineMutex.Unlock()
 
-	if old := m.pipeline; old != nil {
+	if old := *current; old != nil {
 		if old.ctx.Err() == nil && old.retired.Err() == nil && maps.EqualFunc(old.fields, fields, slices.Equal) {
 			return old
 		}
@@ -134,7 +142,7 @@ func (c *Client) pipelineTo(ctx context.Context, m *member) *pipeline {
 	p.ctx, p.end = context.WithCancelCause(c.closed)
 	c.spawn(func() { p.end(p.run(c, m)) })
 
-	m.pipeline = p
+	*current = p
 	return p
 }
 

@@ -88,14 +88,19 @@ func (c *Client) Get(ctx context.Context, key string, options ...ReadOption) (*G
 
 func (c *Client) get(ctx context.Context, key string, r read) (*pb.RangeResponse, error) {
 	request := &pb.RangeRequest{Query: &pb.RangeQuery{Keys: oneKey(key), Revision: r.revision}, Consistency: r.consistency}
-	return c.call(ctx, r.plan, func(ctx context.Context, m *member) (*pb.RangeResponse, error) {
-		if len(key) > pipelinedBytesMax {
+	found, err := c.call(ctx, r.plan, func(ctx context.Context, m *member) (*pb.RangeResponse, error) {
+		if len(key) > pipelinedBytesMax || isRecent(c.largeValueAt.Load(), largeValueMemory) {
 			return pb.NewKvClient(m).Range(ctx, request)
 		}
 
 		answer, err := c.viaPipeline(ctx, m, &pb.PipelineCall{Request: &pb.PipelineCall_Range{Range: request}})
 		return answer.GetRange(), err
 	})
+
+	if kvs := found.GetKvs(); len(kvs) > 0 && len(kvs[0].GetValue()) >= largeValueBytesMin {
+		c.largeValueAt.Store(uptime())
+	}
+	return found, err
 }
 
 // List reads all keys that begin with prefix, however many there are, at a single revision.
@@ -170,8 +175,11 @@ func (c *Client) prepareRead(options []ReadOption) (read, error) {
 		consistency.MinRevision = max(uint64(o.minRevision), c.revision.Load())
 	}
 
-	isLocal := o.level == Bounded || o.level == Session || o.level == Eventual
-	return read{plan: plan{isLocal: isLocal}, consistency: consistency, revision: uint64(o.revision)}, nil
+	r := read{consistency: consistency, revision: uint64(o.revision)}
+	if o.level == Bounded || o.level == Session || o.level == Eventual {
+		r.plan.lane = localLane
+	}
+	return r, nil
 }
 
 func (r read) revisionIn(header *pb.Header) int64 {

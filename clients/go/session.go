@@ -35,9 +35,16 @@ type session struct {
 // of the request in bytes.
 func (c *Client) write[T response](
 	ctx context.Context, size int, send func(context.Context, *member, *pb.SessionSeq) (T, error),
-) (T, error) {
+) (_ T, err error) {
 	var none T
-	p := plan{isWrite: true, patience: time.Duration(size) * hedgeDelayPerByte}
+	p := plan{isWrite: true}
+
+	// Wait before taking a number, because a write that has one keeps the responses of all later ones in the cluster.
+	finish, err := c.uploads.admit(ctx, size)
+	if err != nil {
+		return none, interrupted(ctx, c.recentFailure())
+	}
+	defer func() { finish(err == nil) }()
 
 	for {
 		s, err := c.session.get(ctx, c, c.openSession)

@@ -3,13 +3,22 @@ package quorate
 import (
 	"context"
 	"net"
+	"sync/atomic"
 	"time"
 )
 
-// A socket is a member's TCP connection.
+// bulkBytesMin is a little less than a full TCP segment. A read of this size is usually a part of a larger response.
+const bulkBytesMin = 1000
+
+// A socket is a member's TCP connection. It records when data arrives, as uptimes.
 type socket struct {
 	net.Conn
-	host string // what the certificate must name
+	host     string // what the certificate must name
+	openedAt int64
+
+	heardAt  atomic.Int64 // any byte
+	bulkAt   atomic.Int64 // a part of a large response, behind which others may be queued
+	isClosed atomic.Bool
 }
 
 // openSocket connects within timeout, unless that is 0.
@@ -18,5 +27,27 @@ func openSocket(ctx context.Context, t target, timeout time.Duration) (*socket, 
 	if err != nil {
 		return nil, err
 	}
-	return &socket{Conn: conn, host: t.host}, nil
+
+	s := &socket{Conn: conn, host: t.host, openedAt: uptime()}
+	s.heardAt.Store(s.openedAt)
+	return s, nil
+}
+
+func (s *socket) Read(buffer []byte) (int, error) {
+	count, err := s.Conn.Read(buffer)
+
+	now := uptime()
+	if count > 0 {
+		s.heardAt.Store(now)
+	}
+	if count >= bulkBytesMin {
+		s.bulkAt.Store(now)
+	}
+	return count, err
+}
+
+// Close fails all calls on the socket. gRPC connects again for the next one.
+func (s *socket) Close() error {
+	s.isClosed.Store(true)
+	return s.Conn.Close()
 }

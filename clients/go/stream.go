@@ -60,13 +60,13 @@ func (c *Client) follow[T response](ctx context.Context, f feed[T]) error {
 			return withOutcome(failure, false)
 		}
 		if failure.remedy != logIn {
-			current.member.noteFailure(failure)
+			c.noteFailure(current.member, failure)
 		}
 
 		if time.Since(opened) > 2*silenceMax {
 			failures = 0
 		}
-		if !sleep(ctx, failure.retryAfter+backoff(failures)) {
+		if !sleep(ctx, failure.retryAfter+pauseAfter(failures)) {
 			return interrupted(ctx, failure)
 		}
 	}

@@ -50,7 +50,7 @@ func (c *Client) watch(ctx context.Context, keys *pb.Keys, start int64) iter.Seq
 		}
 
 		w := &watcher{keys: keys, yield: yield, next: uint64(start), seen: c.revision.Load()}
-		f := feed[*pb.WatchResponse]{plan: plan{isLocal: true}, silenceMax: watchSilenceMax, request: w.request, handle: w.handle}
+		f := feed[*pb.WatchResponse]{plan: plan{lane: localLane}, silenceMax: watchSilenceMax, request: w.request, handle: w.handle}
 		if err := c.follow(ctx, f); err != nil {
 			yield(WatchResponse{}, err)
 		}

@@ -56,7 +56,7 @@ func TestALargeRevisionArrivesWholeAndOnce(t *testing.T) {
 	equal(t, len(must(pull(t, client.WatchPrefix(ctx, prefix, deleted.Revision))()).Events), 600)
 }
 
-func TestAWatchLeavesAMemberThatIsCutOffAndReportsCompaction(t *testing.T) {
+func TestClientsLeaveAMemberThatIsCutOffAndAWatchReportsCompaction(t *testing.T) {
 	t.Parallel()
 	ctx, cluster := within(t, patience), startCluster(t)
 	client := connect(t, cluster.Endpoints...)
@@ -65,9 +65,22 @@ func TestAWatchLeavesAMemberThatIsCutOffAndReportsCompaction(t *testing.T) {
 	next := pull(t, client.Watch(ctx, "key", first))
 	must(next())
 
+	// These clients have a single address, which leads to another member only on a new connection.
+	balanced, balancers := connectByProxies(t, cluster.Endpoints[0])
+	must(balanced.Get(ctx, "key"))
+	balancers[0].Redirect(cluster.Endpoints[1])
+
+	watching, balancers := connectByProxies(t, cluster.Endpoints[0])
+	nextBalanced := pull(t, watching.Watch(ctx, "key", first))
+	must(nextBalanced())
+	balancers[0].Redirect(cluster.Endpoints[1])
+
 	run(t, cluster, "cluster", "isolate", "1")
 	must(client.Put(ctx, "key", "2"))
 	equal(t, must(next()).Events[0].Value, "2")
+
+	equal(t, must(nextBalanced()).Events[0].Value, "2")
+	equal(t, must(balanced.Get(ctx, "key")).Value, "2")
 
 	// The member that is cut off still serves the weakest level.
 	alone := connect(t, cluster.Endpoints[0])

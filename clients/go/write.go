@@ -69,7 +69,7 @@ func (c *Client) Put(ctx context.Context, key, value string, options ...WriteOpt
 		return &PutResponse{Revision: done.Revision}, nil
 	}
 
-	done, err := c.write(ctx, len(value), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.PutResponse, error) {
+	done, err := c.write(ctx, len(key)+len(value), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.PutResponse, error) {
 		request := &pb.PutRequest{Key: []byte(key), Value: []byte(value), WriteOptions: o.forAttempt(seq)}
 		if proto.Size(request) > pipelinedBytesMax {
 			return pb.NewKvClient(m).Put(ctx, request)

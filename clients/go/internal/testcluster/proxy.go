@@ -5,11 +5,14 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 )
 
 // A Proxy forwards connections to one member, and can hold their data back without closing them.
 type Proxy struct {
-	Endpoint string
+	Endpoint  string
+	Forwarded atomic.Int64 // bytes, in both directions
 
 	listener              net.Listener
 	accepting, forwarding sync.WaitGroup
@@ -18,6 +21,8 @@ type Proxy struct {
 	changed             *sync.Cond
 	requests, responses int // how many more bytes may pass in each direction
 	connections         []net.Conn
+	member              string
+	rate                int // bytes per second and connection, in each direction; 0 for no limit
 	forgotten           int // this many connections, from the first, carry no more data
 }
 
@@ -28,10 +33,10 @@ func NewProxy(member string) (*Proxy, error) {
 		return nil, err
 	}
 
-	p := &Proxy{Endpoint: listener.Addr().String(), listener: listener}
+	p := &Proxy{Endpoint: listener.Addr().String(), listener: listener, member: member}
 	p.changed = sync.NewCond(&p.mutex)
 	p.Heal()
-	p.accepting.Go(func() { p.accept(member) })
+	p.accepting.Go(p.accept)
 	return p, nil
 }
 
@@ -50,6 +55,22 @@ func (p *Proxy) allow(requests, responses int) {
 
 	p.requests, p.responses = requests, responses
 	p.changed.Broadcast()
+}
+
+// Throttle limits each connection to this many bytes per second in each direction.
+func (p *Proxy) Throttle(rate int) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+
+	p.rate = rate
+}
+
+// Redirect sends new connections to another member, as a load balancer does.
+func (p *Proxy) Redirect(member string) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+
+	p.member = member
 }
 
 // Forget drops all data of the current connections without closing them, as a firewall may. New connections work.
@@ -80,12 +101,16 @@ func (p *Proxy) Close() {
 	p.forwarding.Wait()
 }
 
-func (p *Proxy) accept(member string) {
+func (p *Proxy) accept() {
 	for {
 		client, err := p.listener.Accept()
 		if err != nil {
 			return
 		}
+		p.mutex.Lock()
+		member := p.member
+		p.mutex.Unlock()
+
 		server, err := net.Dial("tcp", member)
 		if err != nil {
 			client.Close()
@@ -116,7 +141,13 @@ func (p *Proxy) forward(from, to net.Conn, allowance *int) {
 		if slices.Contains(p.connections[:p.forgotten], from) {
 			count = 0
 		}
+		rate := p.rate
 		p.mutex.Unlock()
+
+		p.Forwarded.Add(int64(count))
+		if rate > 0 {
+			time.Sleep(time.Second * time.Duration(count) / time.Duration(rate))
+		}
 
 		if err != nil {
 			return

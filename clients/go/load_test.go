@@ -1,0 +1,169 @@
+package quorate
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"quorate.invalid/quorate/internal/pb"
+)
+
+// A troubledMember passes each call of Election.Leader to its function, and counts those calls.
+type troubledMember struct {
+	pb.UnimplementedElectionServer
+
+	respond func(context.Context) error
+	calls   atomic.Int64
+}
+
+func (m *troubledMember) start(t *testing.T) (endpoint string) {
+	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	server := grpc.NewServer()
+	pb.RegisterElectionServer(server, m)
+	go server.Serve(listener)
+	t.Cleanup(server.Stop)
+
+	return listener.Addr().String()
+}
+
+func (m *troubledMember) Leader(ctx context.Context, _ *pb.LeaderRequest) (*pb.LeaderResponse, error) {
+	m.calls.Add(1)
+	return &pb.LeaderResponse{}, m.respond(ctx)
+}
+
+// askAtOnce starts this many calls, and returns a function that waits until the member has answered them all.
+func askAtOnce(t *testing.T, client *Client, callers int) (wait func()) {
+	ctx := within(t, patience)
+	var group sync.WaitGroup
+	for range callers {
+		group.Go(func() {
+			if _, err := client.Leader(ctx, "election"); err != ErrNoLeader {
+				t.Error(err)
+			}
+		})
+	}
+	return group.Wait
+}
+
+// checkPace fails if the member gets more than a few calls a second, beyond the first of each caller.
+func checkPace(t *testing.T, m *troubledMember, firstCalls, further int64, began time.Time) {
+	t.Helper()
+	eventually(t, "some calls are repeated", func() bool { return m.calls.Load() >= firstCalls+further })
+
+	if retries, took := m.calls.Load()-firstCalls, time.Since(began); retries > 8+int64(5*took.Seconds()) {
+		t.Errorf("%d retries in %v", retries, took)
+	}
+}
+
+func TestRetriesDoNotGrowWithTheNumberOfCallers(t *testing.T) {
+	for _, reason := range []pb.Reason{pb.Reason_LEASE_EXPIRED, pb.Reason_OVERLOADED} {
+		t.Run(reason.String(), func(t *testing.T) {
+			t.Parallel()
+			var isWell atomic.Bool
+			member := troubledMember{respond: func(context.Context) error {
+				if isWell.Load() {
+					return nil
+				}
+				return must(status.New(codes.Unavailable, "").WithDetails(&pb.ErrorDetail{Reason: reason, Retryable: true})).Err()
+			}}
+
+			began := time.Now()
+			wait := askAtOnce(t, connect(t, member.start(t)), 200)
+			checkPace(t, &member, 200, 6, began)
+
+			isWell.Store(true)
+			wait()
+		})
+	}
+}
+
+func TestSlowMembersGetFewHedges(t *testing.T) {
+	t.Parallel()
+	proceed := make(chan struct{})
+	member := troubledMember{respond: func(ctx context.Context) error {
+		select {
+		case <-proceed:
+		case <-ctx.Done():
+		}
+		return ctx.Err()
+	}}
+
+	began := time.Now()
+	wait := askAtOnce(t, connect(t, member.start(t), member.start(t)), 200)
+	checkPace(t, &member, 200, 2, began)
+
+	close(proceed)
+	wait()
+}
+
+func TestAllCallsLeaveAMemberThatOneHasOvertaken(t *testing.T) {
+	t.Parallel()
+	stuck := troubledMember{respond: func(ctx context.Context) error {
+		<-ctx.Done()
+		return ctx.Err()
+	}}
+	well := troubledMember{respond: func(context.Context) error { return nil }}
+
+	// One hedge after another would take minutes.
+	askAtOnce(t, connect(t, stuck.start(t), well.start(t)), 200)()
+}
+
+func TestAnUploadOverASlowLinkIsSentAboutOnce(t *testing.T) {
+	ctx, _, key := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints...)
+	lock := must(client.Lock(ctx, key))
+	for _, proxy := range proxies {
+		proxy.Throttle(500_000)
+	}
+
+	const puts, size = 50, 30_000
+	var writers sync.WaitGroup
+	for n := range puts {
+		writers.Go(func() { must(client.Put(ctx, fmt.Sprint(key, n), strings.Repeat("v", size))) })
+	}
+	eventually(t, "the upload has begun", func() bool { return client.uploads.drainTime() > 0 })
+	if queued := client.uploads.drainTime(); queued > 3*flightTime {
+		t.Errorf("the writes in flight take %v", queued)
+	}
+	writers.Wait()
+
+	var sent int64
+	for _, proxy := range proxies {
+		sent += proxy.Forwarded.Load()
+	}
+	if sent >= 2*puts*size {
+		t.Errorf("%d bytes were sent for %d", sent, puts*size)
+	}
+	is(t, lock.Unlock(ctx), nil)
+}
+
+func TestASmallPutPassesLargeGets(t *testing.T) {
+	ctx, direct, key := begin(t)
+	const gets, size = 20, 1 << 20
+	must(direct.Put(ctx, key, strings.Repeat("v", size)))
+
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+	must(client.Put(ctx, key+"small", ""))
+	proxies[0].Throttle(4 << 20)
+
+	downloading, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for range gets {
+		go client.Get(downloading, key)
+	}
+	eventually(t, "the download has begun", func() bool { return proxies[0].Forwarded.Load() > size/2 })
+
+	must(client.Put(ctx, key+"small", ""))
+	if ahead := proxies[0].Forwarded.Load(); ahead >= gets*size {
+		t.Errorf("the put has waited for %d bytes", ahead)
+	}
+}
