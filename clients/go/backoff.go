@@ -66,6 +66,14 @@ func (b *backoff) noteRecovery() {
 	b.recovered.fire()
 }
 
+// noteRoom records that a retry has passed a limit. Releasing all calls would fill the limit again, so their number
+// doubles for as long as they succeed.
+func (b *backoff) noteRoom() {
+	b.pauses.Store(0)
+	notify(b.passes)
+	notify(b.passes)
+}
+
 // backoffs has a client's back-offs: one for each lane while the cluster is unavailable, and one for each limit that it
 // has reached. The calls at a limit that stays full then delay no others.
 type backoffs struct {
@@ -102,11 +110,8 @@ func (all *backoffs) ofLimit(name string) *backoff {
 func (all *backoffs) noteSuccess(lane lane, limit *backoff) {
 	all.lanes[lane].noteRecovery()
 
-	// Releasing all calls would fill the limit again, so their number doubles for as long as they succeed.
 	if limit != nil {
-		limit.pauses.Store(0)
-		notify(limit.passes)
-		notify(limit.passes)
+		limit.noteRoom()
 	}
 
 	if all.successes.Add(1)%successesPerRetry == 0 {

@@ -20,14 +20,18 @@ const (
 	// loginsMax is how often one call replaces a rejected token.
 	loginsMax = 3
 
+	// quotaWait is how long a call waits for a lease or a watch to become free before it fails with "overloaded".
+	quotaWait = 5 * time.Second
+
 	// warningInterval is how long a call fails before the client logs that, and the time between two warnings.
 	warningInterval = 10 * time.Second
 )
 
 // A plan says how to make a call. The zero value suits a linearizable read.
 type plan struct {
-	lane    lane
-	isWrite bool // an attempt without a response makes the outcome unknown
+	lane         lane
+	isWrite      bool // an attempt without a response makes the outcome unknown
+	maybeApplied bool // an earlier call has sent the same write
 }
 
 type response interface {
@@ -45,7 +49,7 @@ func (c *Client) call[T response](ctx context.Context, p plan, send func(context
 	r.drain()
 
 	if err != nil {
-		return value, withOutcome(err, p.isWrite && r.maybeApplied && !isFinalRefusal(err))
+		return value, withOutcome(err, p.isWrite && (p.maybeApplied || r.maybeApplied) && !isFinalRefusal(err))
 	}
 	return value, nil
 }
@@ -284,7 +288,7 @@ func (r *race[T]) onFailure(ctx context.Context, o outcome[T]) error {
 	}
 
 	// Only a cluster that serves can give these responses.
-	if isFinalRefusal(o.err) || o.err.Reason == "session_expired" {
+	if isFinalRefusal(o.err) || o.err.Reason == "session_expired" || o.err.isSessionFull() {
 		r.client.backoffs.noteSuccess(r.plan.lane, r.limit)
 	}
 
@@ -306,6 +310,11 @@ func (r *race[T]) onFailure(ctx context.Context, o outcome[T]) error {
 		return r.start(ctx)
 
 	case backOff:
+		if o.err.isQuota() && r.limit != nil && !isRecent(r.began, quotaWait) {
+			r.rejection = o.err
+			return r.start(ctx)
+		}
+
 		r.limit = r.client.backoffs.ofLimit(o.err.limit)
 		if r.plan.lane == renewalLane {
 			r.pause(ctx, r.client.backoffs.lanes[renewalLane], 0)

@@ -89,6 +89,19 @@ func (e *Error) isUnableToServe() bool {
 	return false
 }
 
+// isSessionFull reports whether the cluster had no room to store a write's response. Repeating the request cannot be
+// relied on to help, because the responses that fill the room may be those of the client's later writes.
+func (e *Error) isSessionFull() bool {
+	return strings.Contains(e.limit, "unacknowledged responses")
+}
+
+// isQuota reports whether e is about the number of leases, sessions or watches, or the memory of watches. Unlike load,
+// those do not pass by themselves, and the client's own calls may be what uses them up.
+func (e *Error) isQuota() bool {
+	names := func(what string) bool { return strings.Contains(e.limit, what) }
+	return e.Reason == "overloaded" && (names("leases_max") || names("sessions_max") || names("watch"))
+}
+
 // A remedy says what may help after an attempt has failed.
 type remedy int
 
@@ -123,7 +136,9 @@ func fromDetail(detail *pb.ErrorDetail, message string) *Error {
 		e.Message += " (after a restore or a rebuild, create a new client)"
 		e.remedy = skipMember
 	case "overloaded":
-		e.remedy = backOff
+		if !e.isSessionFull() {
+			e.remedy = backOff
+		}
 	default:
 		// Every write has a sequence number, so repeating one with an unknown outcome is safe.
 		if detail.GetRetryable() || detail.GetMaybeCommitted() {

@@ -22,8 +22,9 @@ const (
 
 // A session numbers the client's writes, so that the cluster recognizes a retry, and does not apply it again.
 type session struct {
-	id    uint64
-	slots chan struct{} // one for each write in the window
+	id       uint64
+	slots    chan struct{} // one for each write in the window
+	advanced signal        // fires when oldest grows
 
 	mutex    sync.Mutex
 	next     uint64          // the number of the next write
@@ -37,7 +38,6 @@ func (c *Client) write[T response](
 	ctx context.Context, size int, send func(context.Context, *member, *pb.SessionSeq) (T, error),
 ) (_ T, err error) {
 	var none T
-	p := plan{isWrite: true}
 
 	// Wait before taking a number, because a write that has one keeps the responses of all later ones in the cluster.
 	finish, err := c.uploads.admit(ctx, size)
@@ -46,7 +46,8 @@ func (c *Client) write[T response](
 	}
 	defer func() { finish(err == nil) }()
 
-	for {
+	var full *Error // set once the stored responses have had no room for this write's
+	for rounds := 0; ; rounds++ {
 		s, err := c.session.get(ctx, c, c.openSession)
 		if err != nil {
 			return none, err
@@ -58,19 +59,59 @@ func (c *Client) write[T response](
 			return none, interrupted(ctx, c.recentFailure())
 		}
 
-		number := s.begin()
-		value, err := c.call(ctx, p, func(ctx context.Context, m *member) (T, error) {
-			return send(ctx, m, s.seq(number))
-		})
-		s.finish(number)
-
-		if e, ok := err.(*Error); ok && e.Reason == "session_expired" {
+		value, err := c.writeIn(ctx, s, send)
+		e, _ := err.(*Error)
+		if e != nil && e.Reason == "session_expired" {
 			c.session.discard(s)
 		}
 
-		// A new session knows nothing of earlier attempts, so the write goes on only if none can have been applied.
-		if !failedWith(err, "session_expired") {
+		// The cluster cannot tell that two numbers belong to one write, so the write gets another only if no attempt
+		// can have been applied.
+		switch {
+		case failedWith(err, "session_expired"):
+
+		case failedWith(err, "overloaded") && e.isSessionFull():
+			full = e
+			c.backoffs.ofLimit(full.limit).wait(ctx, rounds, 0)
+			if ctx.Err() != nil {
+				return none, interrupted(ctx, full)
+			}
+
+		default:
+			if full != nil {
+				c.backoffs.ofLimit(full.limit).noteRoom()
+			}
 			return value, err
+		}
+	}
+}
+
+// writeIn makes a write under the next number of s. The caller has taken a slot for it.
+func (c *Client) writeIn[T response](
+	ctx context.Context, s *session, send func(context.Context, *member, *pb.SessionSeq) (T, error),
+) (T, error) {
+	number := s.begin()
+	defer s.finish(number)
+
+	for p := (plan{isWrite: true}); ; p.maybeApplied = true {
+		advanced := s.advanced.next()
+		oldest, _ := s.oldestAndNext()
+
+		value, err := c.call(ctx, p, func(ctx context.Context, m *member) (T, error) {
+			return send(ctx, m, s.seq(number))
+		})
+
+		// Only a retry under the same number can settle an unknown outcome, and it may fit once older writes have
+		// finished. The oldest write cannot wait, because only its own end frees any response.
+		e, _ := err.(*Error)
+		if e == nil || !e.isSessionFull() || !e.MaybeApplied || number == oldest {
+			return value, err
+		}
+
+		select {
+		case <-advanced:
+		case <-ctx.Done():
+			return value, withOutcome(interrupted(ctx, e), true)
 		}
 	}
 }
@@ -101,6 +142,7 @@ func (s *session) finish(number uint64) {
 		delete(s.finished, s.oldest)
 		s.oldest += numbersPerWrite
 		<-s.slots
+		s.advanced.fire()
 	}
 }
 

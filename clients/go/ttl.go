@@ -11,9 +11,16 @@ import (
 	"quorate.invalid/quorate/internal/pb"
 )
 
+// defaultTxnOpsMax is the default of the members' limits.txn_ops_max.
+const defaultTxnOpsMax = 128
+
 // commitWithTTL gives each put of a transaction a lease of its own, and commits it.
 func (c *Client) commitWithTTL(ctx context.Context, txn *pb.Txn, o writeOptions) (*pb.TxnResponse, error) {
 	allOps := slices.Concat(txn.ThenOps, txn.ElseOps)
+
+	if err := c.checkLength(ctx, txn); err != nil {
+		return nil, err
+	}
 
 	for {
 		if err := c.grantLeases(ctx, allOps, *o.ttl); err != nil {
@@ -38,6 +45,27 @@ func (c *Client) commitWithTTL(ctx context.Context, txn *pb.Txn, o writeOptions)
 			return done, err
 		}
 	}
+}
+
+// checkLength asks the cluster whether it accepts a branch as long as those of txn, by means of a transaction that only
+// reads. Otherwise a transaction that is far too long would fail only after all its leases were granted.
+func (c *Client) checkLength(ctx context.Context, txn *pb.Txn) error {
+	length := max(len(txn.ThenOps), len(txn.ElseOps))
+	if length <= defaultTxnOpsMax {
+		return nil
+	}
+
+	empty := &pb.Op{Op: &pb.Op_Txn{Txn: &pb.Txn{}}}
+	request := &pb.TxnRequest{Txn: &pb.Txn{ElseOps: slices.Repeat([]*pb.Op{empty}, length)}}
+	_, err := c.call(ctx, plan{}, func(ctx context.Context, m *member) (*pb.TxnResponse, error) {
+		return pb.NewKvClient(m).Txn(ctx, request)
+	})
+
+	// The transaction itself reports anything else.
+	if failedWith(err, "too_large") {
+		return err
+	}
+	return nil
 }
 
 func (c *Client) grantLeases(ctx context.Context, ops []*pb.Op, ttl time.Duration) error {

@@ -2,7 +2,9 @@ package quorate
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -151,6 +153,58 @@ func TestMoreWritesAtOnceThanASessionStores(t *testing.T) {
 	}
 	writers.Wait()
 	equal(t, must(client.Get(ctx, key)).Version, 1100)
+}
+
+func TestTransactionsWhoseResponsesFillTheSessionAllFinishOnce(t *testing.T) {
+	ctx, client, key := begin(t)
+	must(client.Put(ctx, key, strings.Repeat("v", 1<<20)))
+	s := client.session.peek()
+
+	// While this write is on its way, no later response is freed.
+	proceed := make(chan struct{})
+	oldest := inBackground(func() (*pb.PutResponse, error) {
+		return client.write(ctx, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.PutResponse, error) {
+			<-proceed
+			return pb.NewKvClient(m).Put(ctx, &pb.PutRequest{Key: []byte(key + "count"), WriteOptions: &pb.WriteOptions{Session: seq}})
+		})
+	})
+	eventually(t, "the oldest write has its number", func() bool { return len(s.slots) == 1 })
+
+	var writers sync.WaitGroup
+	for range 12 {
+		writers.Go(func() { must(client.Txn(ctx, Txn{Then: []Op{OpGet(key), OpPut(key+"count", "")}})) })
+	}
+	eventually(t, "the session is full", func() bool { return must(client.Get(ctx, key+"count")).Version >= 8 })
+	close(proceed)
+
+	must(oldest())
+	writers.Wait()
+	equal(t, must(client.Get(ctx, key+"count")).Version, 13)
+}
+
+func TestAWriteThatMayHaveBeenAppliedNeverGetsAnotherNumber(t *testing.T) {
+	ctx, _, key := begin(t)
+	client := connect(t, shared.Endpoints[0])
+	must(client.Put(ctx, key, ""))
+
+	var numbers []uint64
+	_, err := client.write(ctx, 0, func(_ context.Context, _ *member, seq *pb.SessionSeq) (*pb.PutResponse, error) {
+		if numbers = append(numbers, seq.Seq); len(numbers) == 1 {
+			return nil, errors.New("the connection broke")
+		}
+		limit := &pb.ErrorDetail_Limit{Name: "bytes of unacknowledged responses of a session"}
+		return nil, fromDetail(&pb.ErrorDetail{Reason: pb.Reason_OVERLOADED, Limit: limit}, "")
+	})
+	is(t, err, ErrUnknownOutcome)
+	equal(t, numbers, []uint64{3, 3})
+}
+
+func TestATransactionThatIsTooLongFailsBeforeItsLeasesAreGranted(t *testing.T) {
+	ctx, client, key := begin(t)
+	txn := Txn{Then: slices.Repeat([]Op{OpPut(key, "")}, 129)}
+
+	hasReason(t, errorOf(client.Txn(ctx, txn, WithTTL(time.Hour))), "too_large")
+	equal(t, client.session.peek(), nil)
 }
 
 func TestKeysExpire(t *testing.T) {
