@@ -19,6 +19,7 @@ type Client struct {
 	config   Config
 	members  memberList
 	backoffs *backoffs
+	renewer  *renewer
 	uploads  uploads
 
 	secret  *secret // nil if the client sends no token
@@ -57,6 +58,9 @@ func New(config Config) (*Client, error) {
 	c := &Client{config: config, secret: secret, backoffs: newBackoffs()}
 	c.clusterID.Store(config.ClusterID)
 	c.closed, c.stop = context.WithCancelCause(context.Background())
+
+	c.renewer = newRenewer(c)
+	c.spawn(c.renewer.run)
 
 	if err := c.connect(); err != nil {
 		c.Close()

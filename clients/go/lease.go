@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -13,90 +14,98 @@ const (
 	// An outage can begin just before a renewal is due, so frequent renewals let a lease survive a longer one.
 	renewalsPerTTL = 5
 
-	// Timers stop while the machine is suspended, so a lease also reads the clock at this interval.
-	clockCheckInterval = 250 * time.Millisecond
+	// repeatIntervalMax is how soon a renewal without a response is repeated, however long the TTL is.
+	repeatIntervalMax = 2 * time.Second
 )
 
-// A lease is renewed in the background until its context ends.
+// A lease is renewed by the client's [renewer] until its context ends.
 type lease struct {
-	client *Client
-	id     uint64
-	ttl    time.Duration
-	ctx    context.Context
-	end    context.CancelCauseFunc
+	client   *Client
+	id       uint64
+	ttl      time.Duration
+	ctx      context.Context
+	end      context.CancelCauseFunc
+	answered signal // fires when a renewal has succeeded, or has been rejected
 
-	mutex    sync.Mutex
-	deadline time.Time // the cluster does not let the lease expire before this time
-	isHeld   bool      // whether the lease ends at its deadline; a waiter's can outlast an outage
+	mutex     sync.Mutex
+	deadline  time.Time // the cluster does not let the lease expire before this time
+	isHeld    bool      // whether the lease ends at its deadline; a waiter's can outlast an outage
+	askedAt   time.Time // when the newest renewal began
+	isPending bool      // whether that renewal still needs a response
+	rejection error     // the response, unless it was a success
+
+	// later runs once in the background, if the lease still lasts at laterAt.
+	later   func()
+	laterAt time.Time
 }
 
 // keepLease starts to renew a lease whose grant was requested at the time sent. Its context has the values of ctx.
 func (c *Client) keepLease(ctx context.Context, id uint64, ttl time.Duration, sent time.Time) *lease {
-	l := &lease{client: c, id: id, ttl: ttl}
+	l := &lease{client: c, id: id, ttl: ttl, askedAt: sent}
 	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	l.extend(sent, ttl)
 
-	c.spawn(l.keep)
+	c.renewer.add(l)
 	return l
-}
-
-func (l *lease) keep() {
-	renewals := time.NewTicker(l.ttl / renewalsPerTTL)
-	defer renewals.Stop()
-	clockCheck := time.NewTimer(min(l.margin(), clockCheckInterval))
-	defer clockCheck.Stop()
-
-	for {
-		select {
-		case <-l.ctx.Done():
-			return
-
-		case <-l.client.closed.Done():
-			l.end(ErrClosed)
-			return
-
-		case <-renewals.C:
-			// A renewal that hangs must not delay the next. After one TTL, its response would be useless.
-			l.client.spawn(func() {
-				ctx, cancel := context.WithTimeout(l.ctx, l.ttl)
-				defer cancel()
-				_ = l.renew(ctx)
-			})
-
-		case <-clockCheck.C:
-			if remaining := l.check(); remaining > 0 {
-				clockCheck.Reset(min(remaining, clockCheckInterval))
-			} else {
-				clockCheck.Reset(min(l.margin(), clockCheckInterval))
-			}
-		}
-	}
-}
-
-func (l *lease) renew(ctx context.Context) error {
-	renewed, err := l.client.keepAlive(ctx, l.id)
-	if err == nil {
-		l.extend(renewed.sent, milliseconds(renewed.GetTtlMs()))
-	}
-	if failedWith(err, "lease_not_found") {
-		l.end(errLost("its lease has expired, or was revoked"))
-	}
-	return err
 }
 
 // extend counts from before the request was sent. The leader starts counting later, however slow the response is.
 func (l *lease) extend(sent time.Time, ttl time.Duration) {
+	defer l.answered.fire()
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 
 	if deadline := sent.Add(ttl - l.margin()); deadline.After(l.deadline) {
 		l.deadline = deadline
 	}
+	if !sent.Before(l.askedAt) {
+		l.isPending, l.rejection = false, nil
+	}
+}
+
+// reject records an error that an immediate retry would not fix.
+func (l *lease) reject(err error) {
+	if failedWith(err, "lease_not_found") {
+		l.end(errLost("its lease has expired, or was revoked"))
+	}
+
+	defer l.answered.fire()
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.isPending, l.rejection = false, err
 }
 
 // margin covers clock drift, and the time between reading the clock and acting.
 func (l *lease) margin() time.Duration {
 	return max(l.ttl/20, 50*time.Millisecond)
+}
+
+// interval returns the time from one renewal to the next. It needs the mutex.
+func (l *lease) interval() time.Duration {
+	if l.isPending || l.rejection != nil {
+		return min(l.ttl/renewalsPerTTL, repeatIntervalMax)
+	}
+	return l.ttl / renewalsPerTTL
+}
+
+// renew makes a renewal due at once, and waits for the next response.
+func (l *lease) renew(ctx context.Context) error {
+	answered := l.answered.next()
+	l.mutex.Lock()
+	l.askedAt = time.Time{}
+	l.mutex.Unlock()
+	notify(l.client.renewer.wake)
+
+	select {
+	case <-answered:
+	case <-l.ctx.Done():
+	case <-ctx.Done():
+		return interrupted(ctx, l.client.recentFailure())
+	}
+
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return cmp.Or(context.Cause(l.ctx), l.rejection)
 }
 
 // hold makes sure that the lease has time left, and from then on ends it at its deadline.
@@ -109,30 +118,49 @@ func (l *lease) hold(ctx context.Context) error {
 	}
 
 	l.mutex.Lock()
-	defer l.mutex.Unlock()
 	l.isHeld = true
+	l.mutex.Unlock()
+
+	if l.check() < clockCheckInterval {
+		notify(l.client.renewer.wake)
+	}
 	return context.Cause(l.ctx)
+}
+
+// after runs f in the background if the lease still lasts after about this delay.
+func (l *lease) after(delay time.Duration, f func()) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+
+	l.later, l.laterAt = f, time.Now().Add(delay)
 }
 
 // check returns the time until the deadline, and ends a held lease if there is none.
 func (l *lease) check() time.Duration {
-	l.mutex.Lock()
-	deadline, isHeld := l.deadline, l.isHeld
-	l.mutex.Unlock()
-
-	// The monotonic clock stops while the machine is suspended, and the wall clock can be set back.
-	remaining := min(time.Until(deadline), time.Until(deadline.Round(0)))
-
 	if l.client.closed.Err() != nil {
 		l.end(ErrClosed)
 	}
-	if remaining <= 0 && isHeld && l.ctx.Err() == nil {
-		why := "its lease was not renewed in time"
-		if failure := l.client.recentFailure(); failure != nil {
-			why += ": " + failure.Message
-		}
-		l.end(errLost(why))
+
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return l.checkAt(time.Now())
+}
+
+// checkAt needs the mutex, so that no renewal can extend the deadline between its passing and the end of the context.
+func (l *lease) checkAt(now time.Time) time.Duration {
+	// The monotonic clock stops while the machine is suspended, and the wall clock can be set back.
+	remaining := min(l.deadline.Sub(now), l.deadline.Round(0).Sub(now))
+	if remaining > 0 || !l.isHeld || l.ctx.Err() != nil {
+		return remaining
 	}
+
+	why := "its lease was not renewed in time"
+	if l.rejection != nil {
+		why += ": " + text(l.rejection)
+	} else if failure := l.client.recentFailure(); failure != nil {
+		why += ": " + failure.Message
+	}
+	l.end(errLost(why))
 	return remaining
 }
 
@@ -171,31 +199,5 @@ func (c *Client) revokeInBackground(id uint64, limit time.Duration) *cleanUp {
 
 		_, err := c.revoke(ctx, id)
 		return err
-	})
-}
-
-type renewal struct {
-	*pb.LeaseKeepAliveResponse
-	sent time.Time
-}
-
-// keepAlive renews a lease once. Each attempt has its own stream, because a long one goes silent with its member.
-func (c *Client) keepAlive(ctx context.Context, id uint64) (renewal, error) {
-	return c.call(ctx, plan{lane: renewalLane}, func(ctx context.Context, m *member) (renewal, error) {
-		sent := time.Now()
-		responses, err := pb.NewLeaseClient(m).KeepAlive(ctx)
-		if err != nil {
-			return renewal{}, err
-		}
-
-		// If these fail, Recv returns the cause.
-		_ = responses.Send(&pb.LeaseKeepAliveRequest{Id: id})
-		_ = responses.CloseSend()
-
-		r, err := responses.Recv()
-		if r.GetError() != nil {
-			return renewal{}, fromDetail(r.GetError(), r.GetErrorMessage())
-		}
-		return renewal{r, sent}, err
 	})
 }

@@ -155,6 +155,7 @@ func (s *session) oldestAndNext() (uint64, uint64) {
 
 // openSession may leave further sessions behind if it is retried. They expire unused.
 func (c *Client) openSession() (*session, error) {
+	sent := time.Now()
 	request := &pb.SessionOpenRequest{TtlMs: uint64(sessionTTL.Milliseconds())}
 	opened, err := c.call(context.Background(), plan{}, func(ctx context.Context, m *member) (*pb.SessionOpenResponse, error) {
 		return pb.NewSessionClient(m).Open(ctx, request)
@@ -170,28 +171,23 @@ func (c *Client) openSession() (*session, error) {
 		oldest:   1,
 		finished: map[uint64]bool{},
 	}
-	c.spawn(func() { c.keepSession(s) })
+	l := c.keepLease(context.Background(), s.id, sessionTTL, sent)
+	c.spawn(func() { c.dropWhenIdle(s, l) })
 	return s, nil
 }
 
-// keepSession renews a session while it is in use. An idle one expires, because a cluster allows only so many.
-func (c *Client) keepSession(s *session) {
+// dropWhenIdle lets a session expire once it is no longer used, because a cluster allows only so many.
+func (c *Client) dropWhenIdle(s *session, l *lease) {
+	defer l.end(nil)
 	defer c.session.discard(s)
 
 	var nextBefore uint64
-	for sleep(c.closed, sessionTTL/3) {
+	for sleep(l.ctx, sessionTTL/3) {
 		oldest, next := s.oldestAndNext()
 		if isIdle := oldest == next && next == nextBefore; isIdle {
 			return
 		}
 		nextBefore = next
-
-		ctx, cancel := context.WithTimeout(context.Background(), sessionTTL)
-		_, err := c.keepAlive(ctx, s.id)
-		cancel()
-		if failedWith(err, "lease_not_found") {
-			return
-		}
 	}
 }
 
