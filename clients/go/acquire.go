@@ -7,13 +7,16 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"quorate.invalid/quorate/internal/pb"
 )
 
-// A member repeats a waiter's position every second. After this much silence, it is paused or cut off.
-const queueSilenceMax = 1500 * time.Millisecond
+// freshTime is how long a response counts as the present state of a lock. After a longer wait for it, the process may
+// have been paused, and an operator may have broken the lock.
+const freshTime = time.Second
 
-// An acquisition is one call's way to a lock. The queue itself is run by the members, behind Lock.Acquire.
+// An acquisition is one call's way to a lock.
 type acquisition struct {
 	client      *Client
 	name, value string
@@ -36,12 +39,21 @@ func (c *Client) acquire(ctx context.Context, a acquisition, options []LockOptio
 		return nil, errInvalid(fmt.Sprintf("the TTL of a lock is %v, but must be at least %v", o.ttl, lockTTLMin))
 	}
 
+	// Close ends the wait, and lets the caller leave the queue.
+	if !c.delayClose() {
+		return nil, errClosed()
+	}
+	defer c.cleanUps.Done()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(c.closing, func() { cancel(ErrClosed) })()
+
 	for attempts := 0; ; attempts++ {
 		h, err := a.attempt(ctx, attempts == 0)
 
 		// An outage can cost a waiter its lease or its entry. It then joins the queue again, with a new lease.
 		mayQueueAgain := errors.Is(err, ErrLockLost) || errors.Is(err, ErrUnknownOutcome) || failedWith(err, "lease_not_found")
-		if !mayQueueAgain || ctx.Err() != nil || c.closed.Err() != nil {
+		if !mayQueueAgain || ctx.Err() != nil {
 			return h, withOutcome(err, false)
 		}
 		if !sleep(ctx, pauseAfter(attempts)) {
@@ -56,47 +68,57 @@ func (a acquisition) attempt(ctx context.Context, isFirst bool) (*hold, error) {
 	id := 1 + rand.Uint64N(1<<52-1)
 	sent := time.Now()
 
-	var held *pb.Held
-	var err error
-	if isFirst {
-		held, err = a.grantAndTakeIfFree(ctx, id)
-	} else {
-		// The combined write can hide why a grant was rejected.
-		_, err = a.client.grant(ctx, id, a.ttl)
-	}
+	joined, err := a.grantAndJoin(ctx, id, isFirst)
 	if errors.Is(err, ErrUnknownOutcome) {
-		a.abandon(id)
+		a.client.goCleanUp(a.client.revocation(id, a.ttl)).await()
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	l := a.client.keepLease(ctx, id, a.ttl, sent)
-	if held == nil {
-		held, err = a.queue(ctx, l)
+	revision := joined.GetHeader().GetRevision()
+	e := entry{lease: a.client.keepLease(ctx, id, a.ttl, sent), name: a.name, value: a.value}
+	e.guard = Guard{Key: entryKey(a.name, id), Token: int64(revision)}
+
+	isFree := joined.GetResult().GetSucceeded()
+	if !isFree && !a.waits {
+		e.guard, revision, err = a.try(ctx, id)
+	}
+	if err == nil && (!isFree && a.waits || time.Since(sent) > freshTime) {
+		revision, err = e.awaitTurn(ctx)
 	}
 	if err == nil {
-		err = l.hold(ctx)
+		err = e.lease.hold(ctx)
 	}
+
 	if err != nil {
-		l.end(nil)
-		a.abandon(id)
+		a.abandon(e)
 		return nil, err
 	}
-	return newHold(l, Guard{Key: string(held.GetOwnerKey()), Token: int64(held.GetFencingToken())}), nil
+	return newHold(e, revision), nil
 }
 
-// grantAndTakeIfFree grants the lease, and takes the lock in the same round of replication if its queue is empty.
-// Otherwise it returns nil. crates/types/src/lock_key.rs defines the keys of a queue.
-func (a acquisition) grantAndTakeIfFree(ctx context.Context, id uint64) (*pb.Held, error) {
-	key := fmt.Appendf(nil, "%s/%016xx", a.name, id)
-	queue := between([]byte(a.name+"/-"), []byte(a.name+"/g"))
+// grantAndJoin grants the lease, and writes its entry. The transaction succeeds if the queue was empty, so that the
+// entry holds the lock. Otherwise it writes the entry only for a caller that waits.
+func (a acquisition) grantAndJoin(ctx context.Context, id uint64, isFirst bool) (*pb.TxnResponse, error) {
+	c := a.client
 	txn := &pb.Txn{
-		Compares: []*pb.Compare{{Keys: queue, Target: &pb.Compare_CreateRevision{CreateRevision: 0}}},
-		ThenOps:  []*pb.Op{{Op: &pb.Op_Put{Put: &pb.PutRequest{Key: key, Value: []byte(a.value), Lease: id}}}},
+		Compares: []*pb.Compare{{Keys: queueKeys(a.name), Target: &pb.Compare_CreateRevision{CreateRevision: 0}}},
+		ThenOps:  putEntry(entryKey(a.name, id), a.value, id),
+	}
+	if a.waits {
+		txn.ElseOps = txn.ThenOps
 	}
 
-	done, err := a.client.write(ctx, len(a.value), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.TxnResponse, error) {
+	// The combined write below takes one round of replication, but can hide why a grant was rejected.
+	if !isFirst {
+		if _, err := c.grant(ctx, id, a.ttl); err != nil {
+			return nil, err
+		}
+		return c.commit(ctx, txn, writeOptions{})
+	}
+
+	return c.write(ctx, proto.Size(txn), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.TxnResponse, error) {
 		// With a number of its own, a late copy of the grant cannot revive the lease.
 		grantSeq := &pb.SessionSeq{SessionId: seq.SessionId, Seq: seq.Seq + 1, AckBelow: seq.AckBelow}
 		return pb.NewLeasedKvClient(m).Txn(ctx, &pb.LeasedTxnRequest{
@@ -104,48 +126,30 @@ func (a acquisition) grantAndTakeIfFree(ctx context.Context, id uint64) (*pb.Hel
 			Txn:   &pb.TxnRequest{Txn: txn, WriteOptions: &pb.WriteOptions{Session: seq}},
 		})
 	})
-	if !done.GetResult().GetSucceeded() {
-		return nil, err
-	}
-	return &pb.Held{OwnerKey: key, FencingToken: done.GetHeader().GetRevision()}, nil
 }
 
-// queue asks a member for the lock. A lease has only one entry in a queue, so repeating the request is harmless.
-func (a acquisition) queue(ctx context.Context, l *lease) (held *pb.Held, err error) {
-	request := &pb.LockAcquireRequest{Name: []byte(a.name), SessionId: l.id, Value: []byte(a.value)}
-
-	if !a.waits {
-		tried, err := a.client.call(ctx, plan{}, func(ctx context.Context, m *member) (*pb.LockTryAcquireResponse, error) {
-			return pb.NewLockClient(m).TryAcquire(ctx, request)
-		})
-		if err == nil && tried.GetHeld() == nil {
-			return nil, ErrLocked
-		}
-		return tried.GetHeld(), err
-	}
-
-	open := func(ctx context.Context, m *member) (func() (*pb.LockAcquireResponse, error), error) {
-		progress, err := pb.NewLockClient(m).Acquire(ctx, request)
-		if err != nil {
-			return nil, err
-		}
-		return progress.Recv, nil
-	}
-	err = a.client.follow(ctx, feed[*pb.LockAcquireResponse]{
-		silenceMax: queueSilenceMax,
-		request:    func() opener[*pb.LockAcquireResponse] { return open },
-		handle: func(progress *pb.LockAcquireResponse) bool {
-			held = progress.GetGranted()
-			return held != nil
-		},
+// try asks a member for the lock, because the keys under its name need not be entries. A lease has only one entry in a
+// queue, so repeating the request is harmless.
+func (a acquisition) try(ctx context.Context, id uint64) (_ Guard, revision uint64, _ error) {
+	request := &pb.LockAcquireRequest{Name: []byte(a.name), SessionId: id, Value: []byte(a.value)}
+	tried, err := a.client.call(ctx, plan{}, func(ctx context.Context, m *member) (*pb.LockTryAcquireResponse, error) {
+		return pb.NewLockClient(m).TryAcquire(ctx, request)
 	})
-	return held, err
+
+	held := tried.GetHeld()
+	if err == nil && held == nil {
+		return Guard{}, 0, ErrLocked
+	}
+	return Guard{Key: string(held.GetOwnerKey()), Token: int64(held.GetFencingToken())}, tried.GetHeader().GetRevision(), err
 }
 
-// abandon revokes the lease of a failed attempt, so that its entry blocks no other caller.
-func (a acquisition) abandon(id uint64) {
-	select {
-	case <-a.client.revokeInBackground(id, a.ttl).done:
-	case <-time.After(cleanUpWait):
+// abandon removes the entry of a failed attempt, so that it blocks no other caller.
+func (a acquisition) abandon(e entry) {
+	e.lease.end(nil)
+
+	remove := e.removeThroughOutages
+	if e.guard.Key == "" {
+		remove = a.client.revocation(e.lease.id, a.ttl)
 	}
+	a.client.goCleanUp(remove).await()
 }

@@ -69,6 +69,9 @@ type race[T response] struct {
 	// These channels prompt the next attempt. Those that do not apply are nil.
 	hedges, overtaken, resumed <-chan struct{}
 
+	// silenced ends the wait for the attempts that are pending after a rejection.
+	silenced <-chan struct{}
+
 	rounds, logins int
 	skipped        int      // the members of this round that belong to another cluster
 	refusal        *Error   // the result if this round ends without a success
@@ -117,6 +120,9 @@ func (r *race[T]) run(ctx context.Context) (T, error) {
 			r.resumed = nil
 			err = r.start(ctx)
 
+		case <-r.silenced:
+			return none, r.rejection
+
 		case o := <-r.outcomes:
 			r.record(o)
 			if o.err == nil {
@@ -139,9 +145,14 @@ func (r *race[T]) start(ctx context.Context) error {
 	}
 
 	// Another member may accept the write that one has rejected, so the outcome is known only when all have responded.
-	if r.rejection != nil && !slices.Contains(r.states, pending) {
-		return r.rejection
+	if r.rejection != nil {
+		index := slices.Index(r.states, pending)
+		if index < 0 {
+			return r.rejection
+		}
+		r.silenced = r.client.members.all()[index].silenced.next()
 	}
+
 	deadline, hasDeadline := ctx.Deadline()
 	isTooLate := hasDeadline && r.plan.isWrite && r.failure != nil && time.Until(deadline) < writeTimeMin
 	if r.rejection != nil || r.resumed != nil || isTooLate {

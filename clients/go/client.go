@@ -11,14 +11,12 @@ import (
 	"quorate.invalid/quorate/internal/pb"
 )
 
-// cleanUpWait is how long a caller waits for a clean-up. If that fails, the lease in question expires by itself.
-const cleanUpWait = time.Second
-
 // A Client is a connection to a cluster. It is safe for concurrent use.
 type Client struct {
 	config   Config
 	members  memberList
 	backoffs *backoffs
+	watches  *watchHub
 	renewer  *renewer
 	uploads  uploads
 
@@ -31,11 +29,12 @@ type Client struct {
 	warnedAt     atomic.Int64  // an uptime
 	largeValueAt atomic.Int64  // when a get last returned a large value
 
-	closed context.Context
-	stop   context.CancelCauseFunc
+	closing      context.Context // ends when Close begins
+	beginClosing context.CancelCauseFunc
+	closed       context.Context // ends once the clean-ups have had their time
+	stop         context.CancelCauseFunc
 
 	mutex      sync.RWMutex // keeps goroutines from starting while Close waits for them
-	isClosing  bool
 	goroutines sync.WaitGroup
 	cleanUps   sync.WaitGroup
 	closeOnce  sync.Once
@@ -57,9 +56,11 @@ func New(config Config) (*Client, error) {
 	}
 	c := &Client{config: config, secret: secret, backoffs: newBackoffs()}
 	c.clusterID.Store(config.ClusterID)
+	c.closing, c.beginClosing = context.WithCancelCause(context.Background())
 	c.closed, c.stop = context.WithCancelCause(context.Background())
 
-	c.renewer = newRenewer(c)
+	c.renewer, c.watches = newRenewer(c), newWatchHub(c)
+	c.spawn(c.watches.run)
 	c.spawn(c.renewer.run)
 
 	if err := c.connect(); err != nil {
@@ -79,11 +80,11 @@ func (c *Client) ClusterID() uint64 {
 // for at most a second, and always returns nil.
 //
 // Close cancels the contexts of the locks that are still held, but leaves those locks to expire, because their work
-// may still be running. To hand a lock over at once, unlock it first.
+// may still be running. To hand a lock over at once, unlock it first. Waiters leave their queues.
 func (c *Client) Close() error {
 	c.closeOnce.Do(func() {
 		c.mutex.Lock()
-		c.isClosing = true
+		c.beginClosing(ErrClosed)
 		c.mutex.Unlock()
 
 		timeUp := time.AfterFunc(cleanUpWait, func() { c.stop(ErrClosed) })
@@ -112,31 +113,6 @@ func (c *Client) spawn(f func()) bool {
 	}
 	c.goroutines.Go(f)
 	return true
-}
-
-// A cleanUp is a call that goes on without its caller, such as the release of a lock.
-type cleanUp struct {
-	done chan struct{}
-	err  error // set before done is closed
-}
-
-// startCleanUp runs f in the background. Close gives it a moment to finish.
-func (c *Client) startCleanUp(f func(context.Context) error) *cleanUp {
-	c.mutex.RLock()
-	defer c.mutex.RUnlock()
-
-	task := &cleanUp{done: make(chan struct{})}
-	if c.isClosing {
-		task.err = errClosed()
-		close(task.done)
-		return task
-	}
-
-	c.cleanUps.Go(func() {
-		task.err = f(context.Background())
-		close(task.done)
-	})
-	return task
 }
 
 // learn records what a response says about the cluster.

@@ -38,9 +38,9 @@ func TestCloseEndsEverythingAndLeavesNoGoroutine(t *testing.T) {
 	before := runtime.NumGoroutine()
 
 	client := connect(t, shared.Endpoints...)
-	lock := must(client.Lock(ctx, name))
-	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name) })
-	watcher := inBackground(func() (bool, error) { return false, client.waitForChange(ctx, "quiet", 1<<40) })
+	lock := must(client.Lock(ctx, name, WithLockTTL(time.Hour)))
+	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name, WithLockTTL(20*time.Second)) })
+	watcher := inBackground(func() (bool, error) { return false, client.waitForChange(ctx, "quiet", lock.Token()) })
 	waitForQueue(t, client, name, 2)
 
 	client.Close()

@@ -16,7 +16,7 @@ type Config struct {
 	Endpoints []string
 
 	// ClusterID makes the client reject the members of any other cluster, for example at an address that was reused.
-	// `quorate status -o json` prints it as cluster_id, and [Client.ClusterID] returns it. With 0, the client stays with
+	// The commands print it in decimal as cluster_id, and [Client.ClusterID] returns it. With 0, the client stays with
 	// the first cluster that responds.
 	ClusterID uint64
 

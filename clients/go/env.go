@@ -41,7 +41,7 @@ func configFrom(getenv func(string) string) (config Config, err error) {
 	if id := unquote(getenv("QUORATE_CLUSTER_ID")); id != "" {
 		// No cluster has the id 0, and it must not turn the check off.
 		if config.ClusterID, err = strconv.ParseUint(id, 10, 64); err != nil || config.ClusterID == 0 {
-			return Config{}, fmt.Errorf("quorate: QUORATE_CLUSTER_ID is %q, but must be the decimal cluster_id of `quorate status`", id)
+			return Config{}, fmt.Errorf("quorate: QUORATE_CLUSTER_ID is %q, but must be the cluster's id, a decimal number", id)
 		}
 	}
 

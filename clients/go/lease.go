@@ -191,13 +191,13 @@ func (c *Client) revoke(ctx context.Context, id uint64) (uint64, error) {
 	return revoked.GetDeleted(), err
 }
 
-// revokeInBackground tries for up to limit to end a lease that is no longer needed.
-func (c *Client) revokeInBackground(id uint64, limit time.Duration) *cleanUp {
-	return c.startCleanUp(func(ctx context.Context) error {
+// revocation returns a clean-up that tries for up to limit to end a lease that is no longer needed.
+func (c *Client) revocation(id uint64, limit time.Duration) func(context.Context) error {
+	return func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 
 		_, err := c.revoke(ctx, id)
 		return err
-	})
+	}
 }

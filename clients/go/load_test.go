@@ -117,6 +117,22 @@ func TestAllCallsLeaveAMemberThatOneHasOvertaken(t *testing.T) {
 	askAtOnce(t, connect(t, stuck.start(t), well.start(t)), 200)()
 }
 
+func TestTheConnectionToAPausedMemberIsKept(t *testing.T) {
+	ctx, _, key := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+	must(client.Put(ctx, key, ""))
+	m := client.members.all()[0]
+	socket, silenced := m.socket.Load(), m.silenced.next()
+
+	proxies[0].Silence()
+	put := inBackground(func() (*PutResponse, error) { return client.Put(ctx, key, "") })
+	<-silenced
+	equal(t, socket.isClosed.Load(), false)
+
+	proxies[0].Heal()
+	must(put())
+}
+
 func TestAnUploadOverASlowLinkIsSentAboutOnce(t *testing.T) {
 	ctx, _, key := begin(t)
 	client, proxies := connectByProxies(t, shared.Endpoints...)

@@ -15,8 +15,8 @@ const (
 	// lockTTLMin leaves a lease some time beyond its margin. The members' own minimum is usually higher.
 	lockTTLMin = 200 * time.Millisecond
 
-	// keyCheckInterval is how often a holder looks for its key. Renewals do not notice that an operator has deleted it.
-	keyCheckInterval = 2 * time.Second
+	// keyCheckDelay is how long a lock is held before the client watches its key. Most locks are released sooner.
+	keyCheckDelay = time.Second
 )
 
 // A LockOption configures a lock or a campaign.
@@ -78,17 +78,16 @@ func (l *Lock) Unlock(ctx context.Context) error {
 
 // A hold is what a lock and a leadership have in common.
 type hold struct {
-	lease *lease
-	guard Guard
+	entry
 
 	releaseOnce sync.Once
 	removal     *cleanUp
 }
 
-func newHold(l *lease, guard Guard) *hold {
-	h := &hold{lease: l, guard: guard}
-	l.client.spawn(h.checkKey)
-	return h
+// newHold returns the hold of an entry that was intact at revision.
+func newHold(e entry, revision uint64) *hold {
+	e.lease.after(keyCheckDelay, func() { e.watchKey(revision) })
+	return &hold{entry: e}
 }
 
 // Token returns the fencing token. Each holder has a higher one than the last, so another system can reject a former
@@ -100,23 +99,6 @@ func (h *hold) Token() int64 {
 // Guard returns the guard for [WithGuard].
 func (h *hold) Guard() Guard {
 	return h.guard
-}
-
-// checkKey ends the hold if its key is gone. Only a linearizable read proves that, so errors are ignored.
-func (h *hold) checkKey() {
-	l := h.lease
-	for sleep(l.ctx, keyCheckInterval) {
-		found, err := l.client.get(l.ctx, h.guard.Key, read{})
-		if err != nil {
-			continue
-		}
-
-		// On another lease, the key could disappear at any time.
-		kvs := found.GetKvs()
-		if len(kvs) == 0 || int64(kvs[0].GetCreateRevision()) != h.guard.Token || kvs[0].GetLease() != l.id {
-			l.end(errLost("its key was deleted or overwritten"))
-		}
-	}
 }
 
 func (h *hold) release(ctx context.Context) error {
@@ -140,30 +122,5 @@ func (h *hold) release(ctx context.Context) error {
 	if cause := context.Cause(l.ctx); errors.Is(cause, ErrLockLost) {
 		return cause
 	}
-	return err
-}
-
-// removeThroughOutages has no time limit, because a key that was overwritten does not expire with the holder's lease.
-func (h *hold) removeThroughOutages(ctx context.Context) error {
-	for attempts := 0; ; attempts++ {
-		err := h.remove(ctx)
-
-		// An outage that outlasts the client's session leaves the outcome unknown, but a second removal is harmless.
-		if !errors.Is(err, ErrUnknownOutcome) || !sleep(h.lease.client.closed, pauseAfter(attempts)) {
-			return err
-		}
-	}
-}
-
-// remove deletes the holder's key and its lease.
-func (h *hold) remove(ctx context.Context) error {
-	c := h.lease.client
-	deleted, err := c.revoke(ctx, h.lease.id)
-	if err != nil || deleted > 0 {
-		return err
-	}
-
-	// The key has left the lease. If it was overwritten, it still blocks the queue. If it is gone, the guard fails.
-	_, err = c.Delete(ctx, h.guard.Key, WithGuard(h.guard))
 	return err
 }

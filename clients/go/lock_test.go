@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"quorate.invalid/quorate/internal/pb"
 )
 
 func TestGoroutinesThatShareAClientExcludeEachOther(t *testing.T) {
@@ -230,22 +232,89 @@ func TestUnlockReportsALossThatWasNotNoticedYet(t *testing.T) {
 	is(t, lock.Unlock(ctx), ErrLockLost)
 }
 
-func TestAWaiterKeepsItsPositionWhenItsMemberGoesSilent(t *testing.T) {
+func TestAWaiterKeepsItsPositionWhenItsConnectionsFail(t *testing.T) {
 	ctx, direct, name := begin(t)
 	client, proxies := connectByProxies(t, shared.Endpoints...)
-	member := preferred(t, client)
 
 	first := must(direct.Lock(ctx, name))
-	second := inBackground(func() (*Lock, error) { return client.Lock(ctx, name) })
+	second := inBackground(func() (*Lock, error) { return client.Lock(ctx, name, WithLockTTL(time.Hour)) })
 	waitForQueue(t, direct, name, 2)
 	queued := must(direct.Get(ctx, name)).Revision
 
-	proxies[member].Silence()
-	eventually(t, "the waiter has noticed", func() bool { return client.members.all()[member].failedAt.Load() != 0 })
+	// This is how a restart of the members, or a proxy that ends long streams, looks to the client.
+	for _, proxy := range proxies {
+		proxy.Disconnect()
+	}
+	must(client.Put(ctx, name, ""))
+
+	proxies[0].Silence()
 	is(t, first.Unlock(ctx), nil)
 	if token := must(second()).Token(); token > queued {
 		t.Errorf("the waiter has joined again at revision %d, after %d", token, queued)
 	}
+}
+
+func TestAWaiterThatWasRevokedAfterItsTurnCameDoesNotGetTheLock(t *testing.T) {
+	ctx, direct, name := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+
+	first := must(direct.Lock(ctx, name))
+	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name, WithLockTTL(time.Hour)) })
+	waitForQueue(t, direct, name, 2)
+
+	// The news of its turn waits in the socket, as it does while a process is frozen.
+	proxies[0].HoldResponsesAfter(0)
+	is(t, first.Unlock(ctx), nil)
+	key := must(direct.List(ctx, name+"/")).KVs[0].Key
+	must(direct.revoke(ctx, must(strconv.ParseUint(key[len(name)+1:len(key)-1], 16, 64))))
+	third := must(direct.Lock(ctx, name))
+
+	proxies[0].Heal()
+	waitForQueue(t, direct, name, 2)
+	is(t, third.Unlock(ctx), nil)
+	equal(t, must(waiter()).Token() > third.Token(), true)
+}
+
+func TestAWaiterTellsEntriesFromOtherKeys(t *testing.T) {
+	ctx, client, name := begin(t)
+
+	// An etcd client's entry is named after its lease. More keys follow it than a waiter reads at first.
+	id := must(client.grant(ctx, 0, time.Hour))
+	must(client.commit(ctx, &pb.Txn{ThenOps: putEntry(fmt.Sprintf("%s/%x", name, id), "", id)}, writeOptions{}))
+	var data Txn
+	for n := range nearestKeys {
+		data.Then = append(data.Then, OpPut(fmt.Sprint(name, "/data", n), ""))
+	}
+	must(client.Txn(ctx, data))
+	must(client.Lock(ctx, name+"/child"))
+
+	is(t, errorOf(client.TryLock(ctx, name)), ErrLocked)
+	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name) })
+	waitForQueue(t, client, name, nearestKeys+3)
+	eventually(t, "the waiter watches etcd's entry", func() bool { return isWatched(client, fmt.Sprintf("%s/%x", name, id)) })
+
+	must(client.revoke(ctx, id))
+	is(t, must(waiter()).Unlock(ctx), nil)
+	must(client.TryLock(ctx, name))
+}
+
+func TestAWaiterRepairsItsOverwrittenEntry(t *testing.T) {
+	ctx, client, name := begin(t)
+	first := must(client.Campaign(ctx, name, "first"))
+	waiter := inBackground(func() (*Leadership, error) { return client.Campaign(ctx, name, "second") })
+	waitForQueue(t, client, name, 2)
+
+	var queued KeyValue
+	for _, kv := range must(client.List(ctx, name+"/")).KVs {
+		if kv.Value == "second" {
+			queued = kv
+		}
+	}
+	must(client.Put(ctx, queued.Key, "other"))
+
+	is(t, first.Resign(ctx), nil)
+	must(waiter())
+	equal(t, must(client.Leader(ctx, name)), Leader{Value: "second", Token: queued.CreateRevision})
 }
 
 func TestAWaiterWhoseEntryIsDeletedJoinsAgain(t *testing.T) {

@@ -17,14 +17,19 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// leaderAvoidance is how long calls prefer the other members after the leader has failed or was late.
-const leaderAvoidance = time.Second
+const (
+	// leaderAvoidance is how long calls prefer the other members after the leader has failed or was late.
+	leaderAvoidance = time.Second
+
+	// connectTimeMax limits the lookup and the handshakes of a connection.
+	connectTimeMax = 5 * time.Second
+)
 
 var dialOptions = []grpc.DialOption{
 	// By default, gRPC waits up to two minutes before it reconnects. The next member may fail sooner.
 	grpc.WithConnectParams(grpc.ConnectParams{
 		Backoff:           grpcbackoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second},
-		MinConnectTimeout: 5 * time.Second,
+		MinConnectTimeout: connectTimeMax,
 	}),
 	// Pings keep an idle connection open in firewalls, and notice if it has died.
 	grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
@@ -39,15 +44,20 @@ var dialOptions = []grpc.DialOption{
 // A member is the connection to one address, and what the client knows about it. Its times are uptimes.
 type member struct {
 	endpoint string
+	dialer   *dialer
+	security credentials.TransportCredentials
 	conn     *grpc.ClientConn
 	socket   atomic.Pointer[socket]
 
 	backlogs    [laneCount]backlog
+	streams     sync.Map    // the keys are the *streamWait of its open streams
+	silenced    signal      // fires when the connection has not responded to a probe
 	isUnwatched atomic.Bool // whether the monitor needs waking
 	wakeMonitor chan struct{}
 
 	leadsSince atomic.Int64
-	failedAt   atomic.Int64 // the last failure, unless a call that needs the leader has succeeded since
+	answeredAt atomic.Int64 // the last success of a call that needs the leader
+	failedAt   atomic.Int64 // the last failure since then
 	failure    atomic.Pointer[Error]
 	isForeign  atomic.Bool // whether the current socket leads to another cluster or program
 
@@ -55,32 +65,37 @@ type member struct {
 	gets, puts    *pipeline
 }
 
-func newMember(d *dialer, security credentials.TransportCredentials) (*member, error) {
-	m := &member{endpoint: d.endpoint.String(), wakeMonitor: make(chan struct{}, 1)}
+func newMember(d *dialer, security credentials.TransportCredentials) (_ *member, err error) {
+	m := &member{endpoint: d.endpoint.String(), dialer: d, security: security, wakeMonitor: make(chan struct{}, 1)}
 	for lane := range laneCount {
 		m.backlogs[lane].hedges = make(chan struct{})
 	}
 
+	m.conn, err = m.newConn(func(s *socket) {
+		m.socket.Store(s)
+		m.isForeign.Store(false)
+	})
+	return m, err
+}
+
+// newConn returns a channel to the member's address. It calls opened with each of its sockets.
+func (m *member) newConn(opened func(*socket)) (*grpc.ClientConn, error) {
 	dial := func(ctx context.Context, _ string) (net.Conn, error) {
-		s, err := d.dial(ctx, m)
+		s, err := m.dialer.dial(ctx, m)
 		if err != nil {
 			return nil, err
 		}
-		m.socket.Store(s)
-		m.isForeign.Store(false)
+		opened(s)
 		return s, nil
 	}
+	options := append([]grpc.DialOption{grpc.WithTransportCredentials(m.security), grpc.WithContextDialer(dial)}, dialOptions...)
 
 	// With passthrough, gRPC leaves the name to the dialer, and only sends it as the authority.
 	authority := m.endpoint
-	if d.endpoint.isSRV() {
-		authority = d.endpoint.host
+	if e := m.dialer.endpoint; e.isSRV() {
+		authority = e.host
 	}
-	options := append([]grpc.DialOption{grpc.WithTransportCredentials(security), grpc.WithContextDialer(dial)}, dialOptions...)
-
-	var err error
-	m.conn, err = grpc.NewClient("passthrough:///"+url.PathEscape(authority), options...)
-	return m, err
+	return grpc.NewClient("passthrough:///"+url.PathEscape(authority), options...)
 }
 
 // Invoke implements [grpc.ClientConnInterface]. Its errors say whether the request was sent.
@@ -148,6 +163,7 @@ func (m *member) beginAttempt(lane lane) *backlog {
 }
 
 func (m *member) noteAnswer() {
+	m.answeredAt.Store(uptime())
 	m.failedAt.Store(0)
 	m.isForeign.Store(false)
 }

@@ -11,6 +11,14 @@ const (
 	// monitorInterval is how often a monitor looks at its member while calls wait for it.
 	monitorInterval = 25 * time.Millisecond
 
+	// streamInterval is how often it looks while only streams are open.
+	streamInterval = 250 * time.Millisecond
+
+	// A stream that has been silent for streamDelay makes the monitor probe the connection. If that is alive, the stream
+	// is ended only after streamSilenceMax, because a proxy may have sent it to a member that hangs.
+	streamDelay      = pingInterval + 500*time.Millisecond
+	streamSilenceMax = 5 * time.Second
+
 	// A monitor that wakes this late assumes that the whole process was paused.
 	pauseMin = 100 * time.Millisecond
 
@@ -34,13 +42,7 @@ type monitor struct {
 // run returns when the client is closed.
 func (w *monitor) run() {
 	for w.awaitWork() {
-		began := time.Now()
-		time.Sleep(monitorInterval)
-
-		// After a pause, the responses may be in the socket, and the client's own silence is not the member's.
-		if time.Since(began) > monitorInterval+pauseMin {
-			time.Sleep(monitorInterval)
-		}
+		w.sleep(monitorInterval, nil)
 		w.judge(uptime())
 	}
 }
@@ -59,23 +61,40 @@ func (w *monitor) awaitWork() bool {
 		isBusy = isBusy || m.backlogs[lane].count.Load() > 0
 	}
 
+	wait := time.Hour
+	for range m.streams.Range {
+		wait = streamInterval
+		break
+	}
 	if !isBusy {
-		select {
-		case <-m.wakeMonitor:
-		case <-w.client.closed.Done():
-		}
+		w.sleep(wait, m.wakeMonitor)
 	}
 	return w.client.closed.Err() == nil
 }
 
-func (w *monitor) judge(now int64) {
-	s := w.member.socket.Load()
-	var bulkAt int64
-	if s != nil {
-		bulkAt = s.bulkAt.Load()
+// sleep returns early if wake is notified, or the client is closed.
+func (w *monitor) sleep(d time.Duration, wake <-chan struct{}) {
+	began := time.Now()
+	select {
+	case <-time.After(d):
+	case <-wake:
+	case <-w.client.closed.Done():
 	}
 
-	isOverdue := false
+	// After a pause, the responses may be in the socket, and the client's own silence is not the member's.
+	if time.Since(began) > d+pauseMin {
+		time.Sleep(monitorInterval)
+	}
+}
+
+func (w *monitor) judge(now int64) {
+	s := w.member.socket.Load()
+	var heardAt, bulkAt int64
+	if s != nil {
+		heardAt, bulkAt = s.heardAt.Load(), s.bulkAt.Load()
+	}
+
+	isOverdue := w.judgeStreams(now, heardAt, bulkAt)
 	for lane := range laneCount {
 		isOverdue = w.judgeLane(lane, now, bulkAt) || isOverdue
 	}
@@ -83,11 +102,12 @@ func (w *monitor) judge(now int64) {
 		return
 	}
 
-	switch w.probes.next(now, s.heardAt.Load(), isOverdue, min(w.client.uploads.drainTime(), windowTime)) {
+	switch w.probes.next(now, heardAt, isOverdue, min(w.client.uploads.drainTime(), windowTime)) {
 	case sendProbe:
 		w.client.spawn(w.probe)
-	case replaceConnection:
-		s.Close()
+	case declareSilent:
+		w.leave()
+		w.client.spawn(func() { w.client.replaceIfDead(w.member, s) })
 	}
 }
 
@@ -118,9 +138,40 @@ func (w *monitor) judgeLane(lane lane, now, bulkAt int64) (isOverdue bool) {
 	return time.Duration(now-quietSince) >= hedgeDelay
 }
 
+// judgeStreams ends the streams that have long been silent on a live connection, and reports whether any is overdue.
+func (w *monitor) judgeStreams(now, heardAt, bulkAt int64) (isOverdue bool) {
+	for key := range w.member.streams.Range {
+		s := key.(*streamWait)
+		since := s.since.Load()
+		if since == 0 {
+			continue
+		}
+
+		silence := time.Duration(now - max(since, bulkAt))
+		if silence >= streamSilenceMax+w.client.uploads.drainTime() && heardAt > now-int64(probeTime) {
+			s.cancel(w.member.errSilent())
+		}
+		isOverdue = isOverdue || silence >= streamDelay
+	}
+	return isOverdue
+}
+
+// leave moves what waits for a silent member, if there is a better one.
+func (w *monitor) leave() {
+	m := w.member
+	m.noteFailure(m.errSilent())
+	m.silenced.fire()
+
+	if !w.client.areAllFailing() {
+		for key := range m.streams.Range {
+			key.(*streamWait).cancel(m.errSilent())
+		}
+	}
+}
+
 // probe makes a trivial call. Its result is irrelevant, because the socket records any response.
 func (w *monitor) probe() {
-	ctx, cancel := context.WithTimeout(w.client.closed, probeTimeMax)
+	ctx, cancel := context.WithTimeout(w.client.closed, probeTimeMax+windowTime)
 	defer cancel()
 
 	_, _ = health.NewHealthClient(w.member.conn).Check(ctx, &health.HealthCheckRequest{})

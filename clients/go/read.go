@@ -9,9 +9,6 @@ import (
 	"quorate.invalid/quorate/internal/pb"
 )
 
-// listSilenceMax is how long a listing waits for its next chunk before it continues on another member.
-const listSilenceMax = 3 * time.Second
-
 // A KeyValue is a key with its value. Both may contain any bytes.
 type KeyValue struct {
 	Key, Value     string
@@ -25,13 +22,6 @@ type GetResponse struct {
 	KeyValue // zero unless Found is true
 	Found    bool
 	Revision int64 // the revision of the store that was read
-	Evidence Evidence
-}
-
-// A ListResponse is the result of [Client.List].
-type ListResponse struct {
-	KVs      []KeyValue // ordered by key
-	Revision int64      // the revision of the store that was read
 	Evidence Evidence
 }
 
@@ -87,7 +77,8 @@ func (c *Client) Get(ctx context.Context, key string, options ...ReadOption) (*G
 }
 
 func (c *Client) get(ctx context.Context, key string, r read) (*pb.RangeResponse, error) {
-	request := &pb.RangeRequest{Query: &pb.RangeQuery{Keys: oneKey(key), Revision: r.revision}, Consistency: r.consistency}
+	query := &pb.RangeQuery{Keys: oneKey(key), Revision: r.revision, CountOnly: r.isCountOnly}
+	request := &pb.RangeRequest{Query: query, Consistency: r.consistency}
 	found, err := c.call(ctx, r.plan, func(ctx context.Context, m *member) (*pb.RangeResponse, error) {
 		if len(key) > pipelinedBytesMax || isRecent(c.largeValueAt.Load(), largeValueMemory) {
 			return pb.NewKvClient(m).Range(ctx, request)
@@ -103,53 +94,12 @@ func (c *Client) get(ctx context.Context, key string, r read) (*pb.RangeResponse
 	return found, err
 }
 
-// List reads all keys that begin with prefix, however many there are, at a single revision.
-func (c *Client) List(ctx context.Context, prefix string, options ...ReadOption) (*ListResponse, error) {
-	r, err := c.prepareRead(options)
-	if err != nil {
-		return nil, err
-	}
-
-	var result ListResponse
-	request := func() opener[*pb.ScanResponse] {
-		scan := &pb.ScanRequest{Keys: withPrefix(prefix), Revision: r.revision, Consistency: r.consistency}
-		if count := len(result.KVs); count > 0 {
-			scan.Keys = restOfPrefix(prefix, result.KVs[count-1].Key)
-			scan.Revision = uint64(result.Revision)
-		}
-
-		return func(ctx context.Context, m *member) (func() (*pb.ScanResponse, error), error) {
-			chunks, err := pb.NewKvClient(m).Scan(ctx, scan)
-			if err != nil {
-				return nil, err
-			}
-			return chunks.Recv, nil
-		}
-	}
-
-	collect := func(chunk *pb.ScanResponse) bool {
-		if chunk.GetEvidence() != nil && len(result.KVs) == 0 {
-			result.Revision = r.revisionIn(chunk.GetHeader())
-			result.Evidence = evidenceOf(chunk.GetEvidence())
-		}
-		for _, kv := range chunk.GetKvs() {
-			result.KVs = append(result.KVs, keyValueOf(kv))
-		}
-		return false
-	}
-
-	f := feed[*pb.ScanResponse]{plan: r.plan, silenceMax: listSilenceMax, request: request, handle: collect, isFinite: true}
-	if err := c.follow(ctx, f); err != nil {
-		return nil, err
-	}
-	return &result, nil
-}
-
 // A read holds checked options. The zero value is a linearizable read of the newest revision.
 type read struct {
 	plan        plan
 	consistency *pb.Consistency
 	revision    uint64
+	isCountOnly bool
 }
 
 func (c *Client) prepareRead(options []ReadOption) (read, error) {

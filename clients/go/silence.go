@@ -13,12 +13,12 @@ const (
 	// After this long without such a false alarm, hedgeDelay applies again.
 	hedgeMemory = 10 * time.Second
 
-	// probeTime is how long a connection may be silent after a probe before it is replaced. It doubles with each
-	// replacement, up to probeTimeMax, in case the member or the link is only slow.
+	// probeTime is how long a connection may take to respond to a probe before it counts as silent. It doubles with
+	// each such verdict, up to probeTimeMax, in case the member or the link is only slow.
 	probeTime    = time.Second
-	probeTimeMax = 16 * time.Second
+	probeTimeMax = 4 * time.Second
 
-	// After this long without a replacement, probeTime applies again.
+	// After this long without such a verdict, probeTime applies again.
 	probeMemory = time.Minute
 
 	// probeInterval is the least time between two probes.
@@ -58,12 +58,12 @@ func (j *hedgeJudge) noteHedge(now int64) {
 	j.hedgedAt = now
 }
 
-// A probeJudge decides whether a connection has died silently, for example in a firewall. That can happen to all
-// connections at once, and gRPC's pings would notice it only after a lease has expired.
+// A probeJudge decides whether a connection is silent. A firewall can drop all connections at once, and gRPC's pings
+// would notice that only after a lease has expired.
 type probeJudge struct {
-	probedAt   int64
-	timeout    time.Duration
-	replacedAt int64
+	probedAt int64
+	timeout  time.Duration
+	silentAt int64
 }
 
 type probeStep uint8
@@ -71,21 +71,21 @@ type probeStep uint8
 const (
 	keepWaiting probeStep = iota
 	sendProbe
-	replaceConnection
+	declareSilent
 )
 
 // next returns what to do about a connection whose last byte arrived at heardAt. Any byte disproves silence. allowance
 // is the time that a probe may spend behind the client's own uploads.
 func (j *probeJudge) next(now, heardAt int64, isOverdue bool, allowance time.Duration) probeStep {
-	if j.replacedAt == 0 || time.Duration(now-j.replacedAt) > probeMemory {
+	if j.silentAt == 0 || time.Duration(now-j.silentAt) > probeMemory {
 		j.timeout = probeTime
 	}
 
 	sinceProbe := time.Duration(now - j.probedAt)
 	switch {
 	case j.isProbing(heardAt) && sinceProbe >= j.timeout+allowance:
-		j.timeout, j.replacedAt = min(2*j.timeout, probeTimeMax), now
-		return replaceConnection
+		j.timeout, j.silentAt = min(2*j.timeout, probeTimeMax), now
+		return declareSilent
 
 	case !j.isProbing(heardAt) && isOverdue && time.Duration(now-heardAt) >= hedgeDelay && sinceProbe >= probeInterval:
 		j.probedAt = now
@@ -95,5 +95,5 @@ func (j *probeJudge) next(now, heardAt int64, isOverdue bool, allowance time.Dur
 }
 
 func (j *probeJudge) isProbing(heardAt int64) bool {
-	return j.probedAt > max(heardAt, j.replacedAt)
+	return j.probedAt > max(heardAt, j.silentAt)
 }

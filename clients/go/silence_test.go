@@ -31,7 +31,7 @@ func TestASlowMemberGetsMorePatienceForAWhile(t *testing.T) {
 	equal(t, hedgesUntil(&j, 40_000, 41_200, time.Second), []int{41_200})
 }
 
-func TestOnlyAConnectionWithoutAnyByteIsReplaced(t *testing.T) {
+func TestOnlyAConnectionWithoutAnyByteIsSilent(t *testing.T) {
 	var j probeJudge
 	equal(t, j.next(at(5000), at(0), false, 0), keepWaiting)
 
@@ -40,10 +40,10 @@ func TestOnlyAConnectionWithoutAnyByteIsReplaced(t *testing.T) {
 
 	equal(t, j.next(at(6300), at(6100), true, 0), sendProbe)
 	equal(t, j.next(at(7300), at(6100), true, time.Second), keepWaiting)
-	equal(t, j.next(at(7300), at(6100), false, 0), replaceConnection)
+	equal(t, j.next(at(7300), at(6100), false, 0), declareSilent)
 
-	// The next connection gets twice as long.
+	// The next probe gets twice as long.
 	equal(t, j.next(at(7600), at(7400), true, 0), sendProbe)
 	equal(t, j.next(at(9500), at(7400), true, 0), keepWaiting)
-	equal(t, j.next(at(9600), at(7400), true, 0), replaceConnection)
+	equal(t, j.next(at(9600), at(7400), true, 0), declareSilent)
 }

@@ -85,7 +85,7 @@ func (c *Client) grantLeases(ctx context.Context, ops []*pb.Op, ttl time.Duratio
 func (c *Client) revokeUnused(ops []*pb.Op) {
 	for _, op := range ops {
 		if put := op.GetPut(); put.GetLease() != 0 {
-			c.revokeInBackground(put.Lease, sessionTTL)
+			c.startCleanUp(c.revocation(put.Lease, sessionTTL))
 			put.Lease = 0
 		}
 	}

@@ -1,7 +1,9 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"iter"
 	"time"
 
@@ -9,11 +11,12 @@ import (
 )
 
 const (
-	// progressInterval is how often a quiet watch hears from its member. That shows that the member is alive, and
-	// keeps the watch's position ahead of compaction.
+	// progressInterval is how often a quiet watch learns its member's revision. That keeps the revision at which it
+	// would resume ahead of compaction.
 	progressInterval = 2 * time.Second
 
-	watchSilenceMax = 3 * time.Second
+	// Every member accepts a request with a key of this length. One that is too large would end the stream of all watches.
+	safeKeyBytesMax = 32 << 10
 )
 
 // A WatchResponse holds the changes that one revision has made to the watched keys.
@@ -29,100 +32,85 @@ type Event struct {
 }
 
 // Watch reports each change of a key once and in order, beginning at the revision start. To continue from a read, pass
-// its Revision plus one. With 0, the watch begins when the loop does.
+// its Revision plus one. With 0, the watch begins at the revision that the cluster reports about one round trip after
+// the loop has begun, so it can skip a change that is made meanwhile.
+//
+// If start lies beyond the cluster's next revision, it must come from another cluster, and the watch fails with the
+// reason "future_revision". To be sure of the cluster at any revision, use [Config.ClusterID].
 //
 // If its member fails or is cut off, the watch resumes on another. Unless you leave the loop, its last element is
-// an error: that of ctx, or [ErrCompacted] if the changes are no longer available, for example.
+// an error: that of ctx, or [ErrCompacted] if the changes are no longer available, for example. All watches of a client
+// share one stream, and a slow loop delays no others.
 func (c *Client) Watch(ctx context.Context, key string, start int64) iter.Seq2[WatchResponse, error] {
-	return c.watch(ctx, oneKey(key), start)
+	return c.watch(ctx, oneKey(key), key, start)
 }
 
 // WatchPrefix is like [Client.Watch], for all keys that begin with prefix.
 func (c *Client) WatchPrefix(ctx context.Context, prefix string, start int64) iter.Seq2[WatchResponse, error] {
-	return c.watch(ctx, withPrefix(prefix), start)
+	return c.watch(ctx, withPrefix(prefix), cmp.Or(prefix, "\x00"), start)
 }
 
-func (c *Client) watch(ctx context.Context, keys *pb.Keys, start int64) iter.Seq2[WatchResponse, error] {
+// watch needs the first of the keys, which a user who may watch them may also read.
+func (c *Client) watch(ctx context.Context, keys *pb.Keys, firstKey string, start int64) iter.Seq2[WatchResponse, error] {
 	return func(yield func(WatchResponse, error) bool) {
-		if start < 0 {
-			yield(WatchResponse{}, errInvalid("a revision cannot be negative"))
+		if err := c.checkWatch(ctx, firstKey, start); err != nil {
+			yield(WatchResponse{}, err)
 			return
 		}
 
-		w := &watcher{keys: keys, yield: yield, next: uint64(start), seen: c.revision.Load()}
-		f := feed[*pb.WatchResponse]{plan: plan{lane: localLane}, silenceMax: watchSilenceMax, request: w.request, handle: w.handle}
-		if err := c.follow(ctx, f); err != nil {
-			yield(WatchResponse{}, err)
-		}
-	}
-}
+		s := c.watches.subscribe(keys, uint64(start), progressInterval, make(chan struct{}, 1))
+		defer s.close()
 
-// A watcher keeps the position of a watch across members.
-type watcher struct {
-	keys  *pb.Keys
-	yield func(WatchResponse, error) bool
-
-	next    uint64  // the first revision that was not reported; 0 until a member has named its own
-	seen    uint64  // the client's newest revision when the watch began, which a lagging member may lack
-	partial []Event // the fragments of a large revision
-}
-
-func (w *watcher) request() opener[*pb.WatchResponse] {
-	// The next member sends an incomplete revision again.
-	w.partial = nil
-
-	create := &pb.WatchCreate{
-		Keys:               w.keys,
-		StartRevision:      w.next,
-		ProgressIntervalMs: uint64(progressInterval.Milliseconds()),
-		Fragment:           true,
-	}
-	return func(ctx context.Context, m *member) (func() (*pb.WatchResponse, error), error) {
-		responses, err := pb.NewWatchClient(m).Watch(ctx)
-		if err != nil {
-			return nil, err
+		// The watch does not wait for this read, because it needs no quorum.
+		if start == 0 || uint64(start) > c.revision.Load()+1 {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			c.spawn(func() { c.checkStart(ctx, s, firstKey, uint64(start)) })
 		}
 
-		// If this fails, Recv returns the cause.
-		_ = responses.Send(&pb.WatchRequest{Request: &pb.WatchRequest_Create{Create: create}})
-
-		return func() (*pb.WatchResponse, error) {
-			r, err := responses.Recv()
-			switch {
-			case r.GetCanceled():
-				return nil, fromDetail(r.GetCancel(), r.GetCancelMessage())
-			case r.GetOutOfTouch():
-				return nil, &Error{Reason: "not_ready", Message: m.endpoint + " has lost touch with the cluster", remedy: retry}
+		for {
+			change, err := s.receive(ctx)
+			if err != nil {
+				yield(WatchResponse{}, err)
+				return
 			}
-			return r, err
-		}, nil
+			if !yield(watchResponseOf(change), nil) {
+				return
+			}
+		}
 	}
 }
 
-func (w *watcher) handle(r *pb.WatchResponse) (isDone bool) {
-	revision := r.GetHeader().GetRevision()
+func (c *Client) checkWatch(ctx context.Context, key string, start int64) (err error) {
+	if start < 0 {
+		return errInvalid("a revision cannot be negative")
+	}
+	if len(key) > safeKeyBytesMax {
+		_, err = c.get(ctx, key, read{isCountOnly: true})
+	}
+	return err
+}
+
+// checkStart compares the start of a watch with the cluster's revision. Only a linearizable read proves anything,
+// because the watch's member may lag. Errors are left for the watch itself to report.
+func (c *Client) checkStart(ctx context.Context, s *subscription, key string, start uint64) {
+	found, err := c.get(ctx, key, read{isCountOnly: true})
+	revision := found.GetHeader().GetRevision()
+
 	switch {
-	case r.GetCreated():
-		if w.next == 0 {
-			w.next = max(revision, w.seen) + 1
-		}
-		return false
-	case r.GetProgress():
-		w.next = max(w.next, revision+1)
-		return false
-	case revision < w.next:
-		return false
+	case err != nil:
+	case start == 0:
+		s.beginAfter(revision)
+	case start > revision+1:
+		message := fmt.Sprintf("the watch starts at revision %d, but the cluster is at %d: read the keys again", start, revision)
+		s.fail(&Error{Reason: "future_revision", Message: message})
 	}
+}
 
-	for _, event := range r.GetEvents() {
-		w.partial = append(w.partial, Event{KeyValue: keyValueOf(event.GetKv()), Deleted: event.GetDeleted()})
+func watchResponseOf(change change) WatchResponse {
+	events := make([]Event, len(change.events))
+	for i, event := range change.events {
+		events[i] = Event{KeyValue: keyValueOf(event.GetKv()), Deleted: event.GetDeleted()}
 	}
-	if r.GetFragment() {
-		return false
-	}
-
-	events := w.partial
-	w.partial = nil
-	w.next = revision + 1
-	return !w.yield(WatchResponse{Revision: int64(revision), Events: events}, nil)
+	return WatchResponse{Revision: int64(change.revision), Events: events}
 }

@@ -3,9 +3,13 @@ package quorate
 import (
 	"context"
 	"fmt"
+	"io"
 	"iter"
+	"net/http"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 // pull returns a function that waits for the next element of a watch or an observation.
@@ -92,4 +96,103 @@ func TestClientsLeaveAMemberThatIsCutOffAndAWatchReportsCompaction(t *testing.T)
 	is(t, errorOf(client.Get(ctx, "key", WithRevision(first))), ErrCompacted)
 	eventually(t, "a watch of the past fails", func() bool { return client.waitForChange(ctx, "key", first-1) != nil })
 	is(t, client.waitForChange(ctx, "key", first-1), ErrCompacted)
+}
+
+func isWatched(client *Client, key string) bool {
+	client.watches.mutex.Lock()
+	defer client.watches.mutex.Unlock()
+
+	for _, s := range client.watches.byID {
+		if string(s.keys.GetKey()) == key {
+			return true
+		}
+	}
+	return false
+}
+
+func TestAWatchFromARevisionOfAnotherClusterFails(t *testing.T) {
+	ctx, client, key := begin(t)
+	hasReason(t, errorOf(pull(t, client.WatchPrefix(ctx, key, 1<<40))()), "future_revision")
+
+	// That revision must not become the minimum of later reads.
+	must(client.Get(ctx, key, WithLevel(Session)))
+}
+
+func TestAWatchFromZeroBeginsWhileItsMemberHangs(t *testing.T) {
+	ctx, direct, key := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints[0], shared.Endpoints[1])
+
+	// The stream is open, and stays on the first member until that is found silent.
+	must(pull(t, client.Watch(ctx, key, must(direct.Put(ctx, key, "old")).Revision))())
+	proxies[0].Silence()
+
+	change := inBackground(func() (WatchResponse, error) { return pull(t, client.Watch(ctx, key, 0))() })
+	eventually(t, "the watch has a position", func() bool {
+		client.watches.mutex.Lock()
+		defer client.watches.mutex.Unlock()
+
+		positioned := 0
+		for s := range client.watches.all {
+			positioned += int(min(s.next, 1))
+		}
+		return positioned == 2
+	})
+	must(direct.Put(ctx, key, "new"))
+
+	equal(t, must(change()).Events[0].Value, "new")
+}
+
+func TestAWatchThatIsNotReadDelaysNoOtherAndMissesNothing(t *testing.T) {
+	ctx, client, key := begin(t)
+	client.watches.unreadBytesMax = 3000
+	start := must(client.Put(ctx, key+"large", "")).Revision
+	slow := pull(t, client.Watch(ctx, key+"large", start))
+	must(slow())
+
+	var revisions []int64
+	for range 7 {
+		revisions = append(revisions, must(client.Put(ctx, key+"large", strings.Repeat("v", 1000))).Revision)
+	}
+	eventually(t, "the watch has left the stream", func() bool { return !isWatched(client, key+"large") })
+
+	// Nor does a watch whose request is too large end the stream.
+	hasReason(t, errorOf(pull(t, client.Watch(ctx, strings.Repeat("k", 3<<20), start))()), "too_large")
+	put := must(client.Put(ctx, key+"small", ""))
+	equal(t, must(pull(t, client.Watch(ctx, key+"small", start))()).Revision, put.Revision)
+
+	for _, revision := range revisions {
+		equal(t, must(slow()).Revision, revision)
+	}
+}
+
+func TestWatchesAndWaitersNeedNoStreamsOfTheirOwn(t *testing.T) {
+	t.Parallel()
+	const count = 20
+	ctx := within(t, patience)
+	cluster := startCluster(t, fmt.Sprint("QUORATE_WATCHES_MAX=", 8*count))
+	client := connect(t, cluster.Endpoints[0])
+
+	lock := must(client.Lock(ctx, "lock", WithLockTTL(time.Hour)))
+	heard := make(chan error, 9*count)
+	watch := func() { heard <- client.waitForChange(ctx, "key", lock.Token()) }
+	for range count {
+		go client.Lock(ctx, "lock", WithLockTTL(time.Hour))
+		go watch()
+	}
+	waitForQueue(t, client, "lock", count+1)
+
+	must(client.Put(ctx, "key", ""))
+	for range count {
+		is(t, <-heard, nil)
+	}
+	metrics := must(http.Get("http://" + cluster.Endpoints[0] + "/metrics"))
+	defer metrics.Body.Close()
+	calls := regexp.MustCompile(`grpc_server_started_total{.*"(Watch|Acquire)".*} (\d\d+)`)
+	equal(t, calls.FindString(string(must(io.ReadAll(metrics.Body)))), "")
+
+	// Beyond the member's limit, a watch fails instead of waiting for the client's others to end.
+	for range 8 * count {
+		go func() { heard <- client.waitForChange(ctx, "quiet", lock.Token()) }()
+	}
+	hasReason(t, <-heard, "overloaded")
 }
