@@ -25,8 +25,9 @@ const (
 type uploads struct {
 	mutex   sync.Mutex
 	bytes   int
-	fitted  int       // the bytes that the cluster has lately acknowledged per flightTime
-	waiting list.List // of *upload
+	fitted  int           // the bytes that the cluster has lately acknowledged per flightTime
+	took    time.Duration // how long the last acknowledged write took
+	waiting list.List     // of *upload
 }
 
 type upload struct {
@@ -41,6 +42,7 @@ func (u *uploads) admit(ctx context.Context, bytes int) (finish func(isAcknowled
 		return func(bool) {}, nil
 	}
 
+	arrived := time.Now()
 	own := &upload{bytes: bytes, admitted: make(chan struct{})}
 	u.mutex.Lock()
 	position := u.waiting.PushBack(own)
@@ -58,7 +60,8 @@ func (u *uploads) admit(ctx context.Context, bytes int) (finish func(isAcknowled
 		defer u.mutex.Unlock()
 
 		if isAcknowledged {
-			u.fitted = int(min(float64(own.load)*float64(flightTime)/float64(time.Since(began)+1), flightBytesMax))
+			u.took = time.Since(began) + 1
+			u.fitted = int(min(float64(own.load)*float64(flightTime)/float64(u.took), flightBytesMax))
 		}
 		if own.load > 0 {
 			u.bytes -= bytes
@@ -67,11 +70,22 @@ func (u *uploads) admit(ctx context.Context, bytes int) (finish func(isAcknowled
 		u.admitWaiting()
 	}
 
-	if err := ctx.Err(); err != nil {
+	if ctx.Err() != nil || u.isTooLate(ctx, arrived) {
 		finish(false)
-		return nil, err
+		<-ctx.Done()
+		return nil, ctx.Err()
 	}
 	return finish, nil
+}
+
+// isTooLate reports whether a write has waited for most of its time, and would not finish in the rest. Under a lasting
+// overload, every write would otherwise be sent just before its deadline, and end with an unknown outcome.
+func (u *uploads) isTooLate(ctx context.Context, arrived time.Time) bool {
+	u.mutex.Lock()
+	defer u.mutex.Unlock()
+
+	deadline, ok := ctx.Deadline()
+	return ok && time.Until(deadline) < min(time.Since(arrived), 2*min(u.took, flightTime))
 }
 
 // admitWaiting admits a write of any size while the bytes are below the bound. It needs the mutex.
