@@ -44,6 +44,9 @@ type Lock struct {
 // ctx limits only the wait, and leaving the queue can take a second more. The work belongs under [Lock.Context].
 // Call [Lock.Unlock] afterwards, even if the lock was lost.
 //
+// A waiter keeps its position for as long as its lease lasts, whatever happens to its connections. If its process dies,
+// the queue moves on when that lease expires.
+//
 // The lock's queue is stored under the prefix name + "/", so keep other keys out of it.
 func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
 	return newLock(c.acquire(ctx, acquisition{name: name, value: thisProcess(), waits: true}, options))
