@@ -111,13 +111,21 @@ func TestAHolderThatIsCutOffStopsBeforeTheNextBegins(t *testing.T) {
 	is(t, next.Unlock(ctx), nil)
 }
 
+// awaitRenewal waits until a renewal that has yet to be sent has succeeded, and fails if the lease ends first.
+func awaitRenewal(t *testing.T, l *lease) {
+	t.Helper()
+	renewedUntil := time.Now().Add(l.ttl - l.margin())
+	eventually(t, "the lease is renewed", func() bool { return time.Now().Add(l.check()).After(renewedUntil) || l.ctx.Err() != nil })
+	is(t, context.Cause(l.ctx), nil)
+}
+
 func TestAHolderReplacesAConnectionThatHasDiedSilently(t *testing.T) {
 	ctx, _, name := begin(t)
 	client, proxies := connectByProxies(t, shared.Endpoints[0])
 	lock := must(client.Lock(ctx, name))
 
 	proxies[0].Forget()
-	sleep(lock.Context(), defaultLockTTL+time.Second)
+	awaitRenewal(t, lock.lease)
 	is(t, lock.Unlock(ctx), nil)
 }
 
@@ -345,7 +353,8 @@ func TestALeaderOutlastsAMinority(t *testing.T) {
 			run(t, cluster, "cluster", fault, fmt.Sprint(second))
 			run(t, cluster, "cluster", fault, fmt.Sprint(first))
 
-			sleep(leader.Context(), defaultLockTTL+time.Second)
+			awaitRenewal(t, leader.lease)
+			awaitRenewal(t, leader.lease)
 			must(client.Put(leader.Context(), "key", "", WithGuard(leader.Guard())))
 			is(t, leader.Resign(ctx), nil)
 		})
