@@ -196,3 +196,12 @@ func TestWatchesAndWaitersNeedNoStreamsOfTheirOwn(t *testing.T) {
 	}
 	hasReason(t, <-heard, "overloaded")
 }
+
+func TestAStreamToAnotherClusterCarriesNoWatch(t *testing.T) {
+	ctx, client, key := begin(t)
+
+	// The stream is opened before the client knows its cluster, so no member can reject it.
+	s := must(openWatchStream(ctx, client.members.all()[0], oneKey(key), false))
+	client.clusterID.Store(s.GetHeader().GetClusterId() + 1)
+	equal(t, client.watches.serve(s) != nil, true)
+}
