@@ -12,13 +12,16 @@ const (
 	// successesPerRetry is the retry budget under overload: beyond the paced retries, this many successes pay for one.
 	successesPerRetry = 8
 
+	// After this many pauses, they have reached their full length.
+	stalledPauses = 5
+
 	// limitsMax bounds the limits that get a back-off of their own. Members have fewer, and any others share one.
 	limitsMax = 64
 )
 
 // pauseAfter returns the pause after this many earlier pauses: up to 20 ms at first, and up to 500 ms in the end.
 func pauseAfter(pauses int) time.Duration {
-	full := min(20*time.Millisecond<<min(pauses, 5), 500*time.Millisecond)
+	full := min(20*time.Millisecond<<min(pauses, stalledPauses), 500*time.Millisecond)
 	return full - rand.N(full/4)
 }
 
@@ -57,6 +60,11 @@ func (b *backoff) wait(ctx context.Context, rounds int, retryAfter time.Duration
 		}
 		return
 	}
+}
+
+// isStalled reports whether calls have been failing for about a second, and one of them is about to retry.
+func (b *backoff) isStalled() bool {
+	return b.pauses.Load() > stalledPauses && len(b.turn) > 0
 }
 
 func (b *backoff) noteRecovery() {

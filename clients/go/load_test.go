@@ -86,6 +86,34 @@ func TestRetriesDoNotGrowWithTheNumberOfCallers(t *testing.T) {
 	}
 }
 
+func TestDuringAnOutageANewCallAsksOnlyOneMember(t *testing.T) {
+	t.Parallel()
+	var isWell atomic.Bool
+	member := troubledMember{respond: func(context.Context) error {
+		if isWell.Load() {
+			return nil
+		}
+		return must(status.New(codes.Unavailable, "").WithDetails(&pb.ErrorDetail{Reason: pb.Reason_NO_LEADER, Retryable: true})).Err()
+	}}
+	client := connect(t, member.start(t), member.start(t), member.start(t))
+
+	waitForFirst := askAtOnce(t, client, 5)
+	eventually(t, "the outage is known", client.backoffs.lanes[leaderLane].isStalled)
+	before := member.calls.Load()
+	waitForRest := askAtOnce(t, client, 100)
+
+	pauses := &client.backoffs.lanes[leaderLane].pauses
+	later := pauses.Load() + 2
+	eventually(t, "two more rounds have passed", func() bool { return pauses.Load() >= later })
+	if calls := member.calls.Load() - before; calls >= 250 {
+		t.Errorf("100 callers made %d calls", calls)
+	}
+
+	isWell.Store(true)
+	waitForFirst()
+	waitForRest()
+}
+
 func TestSlowMembersGetFewHedges(t *testing.T) {
 	t.Parallel()
 	proceed := make(chan struct{})

@@ -95,6 +95,13 @@ func (r *race[T]) onFailure(ctx context.Context, o outcome[T]) error {
 	if r.skipped == len(members) {
 		return o.err
 	}
+
+	// During an outage, other calls are already asking the remaining members.
+	b := r.client.backoffs.lanes[r.plan.lane]
+	if r.rounds == 0 && o.err.remedy == retry && o.err.isUnableToServe() && b.isStalled() {
+		r.pause(ctx, b, 0)
+		return nil
+	}
 	return r.start(ctx)
 }
 
