@@ -89,7 +89,7 @@ func TestAClientStaysWithItsCluster(t *testing.T) {
 func TestAClientThatKnowsItsClusterNeverUsesAnother(t *testing.T) {
 	ctx, direct, name := begin(t)
 	must(direct.Lock(ctx, name))
-	other := startCluster(t)
+	other := otherCluster()
 
 	id := regexp.MustCompile(`"cluster_id": ?"?(\d+)`).FindStringSubmatch(run(t, shared, "put", name, "", "-o", "json"))[1]
 	equal(t, fmt.Sprint(direct.ClusterID()), id)

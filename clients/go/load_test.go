@@ -192,12 +192,12 @@ func TestAnUploadOverASlowLinkIsSentAboutOnce(t *testing.T) {
 
 func TestASmallPutPassesLargeGets(t *testing.T) {
 	ctx, direct, key := begin(t)
-	const gets, size = 20, 1 << 20
+	const gets, size = 80, 64 << 10
 	must(direct.Put(ctx, key, strings.Repeat("v", size)))
 
 	client, proxies := connectByProxies(t, shared.Endpoints[0])
 	must(client.Put(ctx, key+"small", ""))
-	proxies[0].Throttle(4 << 20)
+	proxies[0].Throttle(1 << 20)
 
 	downloading, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -167,9 +167,9 @@ func TestAWatchThatIsNotReadDelaysNoOtherAndMissesNothing(t *testing.T) {
 
 func TestWatchesAndWaitersNeedNoStreamsOfTheirOwn(t *testing.T) {
 	t.Parallel()
-	const count = 20
+	const count = otherWatchesMax / 8
 	ctx := within(t, patience)
-	cluster := startCluster(t, fmt.Sprint("QUORATE_WATCHES_MAX=", 8*count))
+	cluster := otherCluster()
 	client := connect(t, cluster.Endpoints[0])
 
 	lock := must(client.Lock(ctx, "lock", WithLockTTL(time.Hour)))

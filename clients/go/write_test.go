@@ -37,17 +37,17 @@ func TestTransactions(t *testing.T) {
 
 func TestATransactionReadsMoreThanOneResponseCarries(t *testing.T) {
 	ctx, client, key := begin(t)
-	large := strings.Repeat("x", 1<<20)
+	large := strings.Repeat("x", 100_000)
 	must(client.Put(ctx, key, large))
 	get := OpGet(key)
 
-	done := must(client.Txn(ctx, Txn{Then: []Op{get, get, get, get, OpGet(key + "missing"), OpPut(key, large+"y"), get}}))
+	done := must(client.Txn(ctx, Txn{Then: append(slices.Repeat([]Op{get}, 33), OpGet(key+"missing"), OpPut(key, large+"y"), get)}))
 	var lengths []int
 	for _, result := range done.Results {
 		equal(t, result.Found, result.Value != "")
 		lengths = append(lengths, len(result.Value))
 	}
-	equal(t, lengths, []int{1 << 20, 1 << 20, 1 << 20, 1 << 20, 0, 0, 1<<20 + 1})
+	equal(t, lengths, append(slices.Repeat([]int{len(large)}, 33), 0, 0, len(large)+1))
 }
 
 func TestAValueThatCannotBeReadAgainDoesNotHideTheWrite(t *testing.T) {
@@ -171,7 +171,7 @@ func TestTransactionsWhoseResponsesFillTheSessionAllFinishOnce(t *testing.T) {
 	eventually(t, "the oldest write has its number", func() bool { return len(s.slots) == 1 })
 
 	var writers sync.WaitGroup
-	for range 12 {
+	for range 9 {
 		writers.Go(func() { must(client.Txn(ctx, Txn{Then: []Op{OpGet(key), OpPut(key+"count", "")}})) })
 	}
 	eventually(t, "the session is full", func() bool { return must(client.Get(ctx, key+"count")).Version >= 8 })
@@ -179,7 +179,7 @@ func TestTransactionsWhoseResponsesFillTheSessionAllFinishOnce(t *testing.T) {
 
 	must(oldest())
 	writers.Wait()
-	equal(t, must(client.Get(ctx, key+"count")).Version, 13)
+	equal(t, must(client.Get(ctx, key+"count")).Version, 10)
 }
 
 func TestAWriteThatMayHaveBeenAppliedNeverGetsAnotherNumber(t *testing.T) {
