@@ -95,11 +95,11 @@ func (e *Error) isSessionFull() bool {
 	return strings.Contains(e.limit, "unacknowledged responses")
 }
 
-// isQuota reports whether e is about the number of leases, sessions or watches, or the memory of watches. Unlike load,
+// isQuota reports whether e is about the number of leases, sessions or watches, or about their memory. Unlike load,
 // those do not pass by themselves, and the client's own calls may be what uses them up.
 func (e *Error) isQuota() bool {
 	names := func(what string) bool { return strings.Contains(e.limit, what) }
-	return e.Reason == "overloaded" && (names("leases_max") || names("sessions_max") || names("watch"))
+	return e.Reason == "overloaded" && (names("leases_max") || names("sessions_max") || names("memory for sessions") || names("watch"))
 }
 
 // A remedy says what may help after an attempt has failed.
