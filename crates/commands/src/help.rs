@@ -294,7 +294,8 @@ Examples:
   quorate import --from-etcd 10.0.0.1:2379 --etcd-user root --user root
   cd /etc/kubernetes/pki
   quorate import --from-etcd https://127.0.0.1:2379 --etcd-ca etcd/ca.crt \\
-      --etcd-cert apiserver-etcd-client.crt --etcd-key apiserver-etcd-client.key --user root";
+      --etcd-cert apiserver-etcd-client.crt \\
+      --etcd-key apiserver-etcd-client.key --user root";
 
 pub(super) const LOCKS: &str = "\
 WHO is the value of the holder or waiter, which is the host name for `quorate lock`, and the host name and process id \
