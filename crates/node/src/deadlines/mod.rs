@@ -64,8 +64,10 @@ struct Table {
     is_recording: bool,
 }
 
-/// All that the leader knows about one lease. There can be a million of these, so the fields are small.
+/// All that the leader knows about one lease. There can be a million of these, so it has no padding, which puts
+/// the nodes of their tree into a smaller class of allocations.
 #[derive(Clone, Copy)]
+#[repr(Rust, packed(4))]
 struct Deadline {
     at: Moment,
     /// When the log should mark the lease as idle ([`progress`]).
@@ -230,7 +232,7 @@ impl Deadlines {
         let Some(table) = table.as_ref() else { return false };
 
         let is_recorded = !table.is_recording && table.progress.has_taken_all(moment);
-        is_recorded && table.leases.values().all(|deadline| deadline.at > moment)
+        is_recorded && table.leases.values().all(|&Deadline { at, .. }| at > moment)
     }
 
     /// The remaining time of a lease. Fails like [`Deadlines::renew`].
