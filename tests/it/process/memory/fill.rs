@@ -47,7 +47,7 @@ impl Structure {
         let filled = match self {
             Structure::KeysWithTtl => put_with_ttl(node, 0..usize::MAX).await,
             Structure::Keys => until_rejected(4, |number| put_long_keys(node, number)).await,
-            Structure::Sessions => until_rejected(64, |_| open_session(node)).await,
+            Structure::Sessions => open_sessions(node).await,
             Structure::Responses => store_responses(node).await,
             Structure::Claims => take_locks(node, usize::MAX).await,
             Structure::Roles => grant_permissions(&connect(cluster), usize::MAX).await,
@@ -123,6 +123,12 @@ async fn put_long_keys(node: &NodeClient, number: usize) -> Result<(), Error> {
 async fn open_session(node: &NodeClient) -> Result<LeaseId, Error> {
     let opened = SessionClient::new(node.channel()).open(v1::SessionOpenRequest { ttl_ms: TTL_MS }).await;
     Ok(opened.map_err(failed)?.into_inner().session_id)
+}
+
+async fn open_sessions(node: &NodeClient) -> Result<(), Error> {
+    // The last requests of a burst are rejected only by the state machine, which names `limits.sessions_max`.
+    until_rejected(64, |_| open_session(node)).await.unwrap_err();
+    open_session(node).await.map(drop)
 }
 
 /// Many sessions read a large value at once, and never acknowledge the response.

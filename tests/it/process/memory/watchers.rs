@@ -96,10 +96,13 @@ async fn survives(api: Api, watchers: usize, keys: usize, key_bytes: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn thirty_watchers_of_each_api() {
-    for api in [Api::Native, Api::Etcd] {
-        survives(api, 30, 6000, 2000).await;
-    }
+async fn thirty_watchers_of_long_keys() {
+    survives(Api::Etcd, 30, 6000, 2000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hundred_watchers_of_the_native_api() {
+    survives(Api::Native, 100, 6000, 2000).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
