@@ -100,3 +100,13 @@ async fn the_end_of_a_lease_with_all_keys() {
     assert_eq!(client.revoke(lease, patiently()).await.unwrap().result.deleted, KEYS as u64 / 2);
     expect_after_replay(small, 0).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_clients_that_put_large_values() {
+    let Some(small) = Small::start(192).await else { return };
+    load(&connect(&small.cluster), KEYS / 2, KEY_BYTES, 0).await;
+
+    let puts = "bench put --value-size 1000000 --keys 20 --clients 64 --duration 6s --warmup 0s";
+    small.cluster.cli(&Vec::from_iter(puts.split(' ')));
+    assert_eq!(count(&connect(&small.cluster)).await, KEYS / 2);
+}
