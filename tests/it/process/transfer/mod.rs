@@ -83,7 +83,7 @@ async fn an_export_loads_only_if_it_is_complete() {
     client.put(bytes(b"app/\xff"), bytes(b"\0\xfe")).await.unwrap();
     let _lock = client.lock("app/job").ttl(NEVER).await.unwrap();
     let export = cluster.cli(&["export", "app/"]).expect(0).stdout;
-    cluster.cli(&["del", "app/", "--prefix"]).expect(0);
+    cluster.cli(&["del", "app/", "--prefix", "--force"]).expect(0);
     let cut = export.trim_end().rsplit_once('\n').unwrap().0;
     assert!(load(&cluster, cut, &[]).expect(2).stderr.contains("cut off"));
     assert_eq!(cluster.cli(&["get", "app/", "--prefix", "--missing-ok"]).expect(0).stdout, "");
