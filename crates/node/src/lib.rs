@@ -159,6 +159,7 @@ pub use self::data_dir::settings::admit;
 pub use self::data_dir::stores::{Disks, FreeSpace, Stores};
 pub use self::leader::distance::TimeoutAdvice;
 pub use self::listeners::warn_about_plaintext;
+pub use self::lock_calls::OnFailure;
 pub use self::peer_port::private::PeerAccess;
 pub use self::requests::leases::Renewal;
 pub use self::requests::maintenance::StateHash;

@@ -10,9 +10,17 @@
 //! | a waiting call that its member does not know, for example after a restart | its member |
 //! | a waiting call whose member is silent | the leader |
 //!
+//! The client of a call that is [`OnFailure::KeepsPlace`] may come back on a new stream. As long as that call was not
+//! granted, its member waits for [`RETURN_TIME`] in each of the first three cases, and leaves it to others at a shutdown.
+//!
 //! Only a leader can tell that a member is silent, so that withdrawal is never forwarded to its successor.
 
-use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -45,6 +53,26 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a shutdown waits for its withdrawals.
 const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
+
+/// How long a waiter keeps its place without a call, while this member has a quorum. It covers gRPC's first two attempts
+/// to reconnect. The lock can be idle for that long if the client does not return.
+const RETURN_TIME: Duration = Duration::from_secs(3);
+
+/// What happens to the place of a call that fails while it waits. It is the lowest bit of the call's number, so that the
+/// member still knows it after a restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnFailure {
+    /// The call leaves the queue at once.
+    Leaves = 0,
+    /// The entry stays for a short time, in which the client can call again.
+    KeepsPlace = 1,
+}
+
+impl OnFailure {
+    pub(crate) fn of(call: &LockCall) -> OnFailure {
+        if call.claimant.number & 1 == 0 { OnFailure::Leaves } else { OnFailure::KeepsPlace }
+    }
+}
 
 /// Withdraws the claims that no call needs.
 pub struct LockCalls {
@@ -93,10 +121,34 @@ impl KnownCalls {
     }
 }
 
+/// When each waiting call that keeps its place was first found to have ended, by its number.
+#[derive(Default)]
+struct Absences(BTreeMap<u64, Instant>);
+
+impl Absences {
+    /// Takes the `ended` calls, in the order of their claims, and returns those that must be withdrawn now.
+    fn overdue(&mut self, ended: Vec<LockCall>, now: Instant) -> Vec<LockCall> {
+        let earlier = mem::take(&mut self.0);
+        let mut overdue = Vec::new();
+
+        // One claim is enough to keep an entry, and an entry has room for only so many.
+        for of_entry in ended.chunk_by(|one, other| one.key == other.key) {
+            let kept = of_entry.iter().rfind(|call| OnFailure::of(call) == OnFailure::KeepsPlace);
+            let since = |call: &LockCall| earlier.get(&call.claimant.number).copied().unwrap_or(now);
+            let kept = kept.filter(|call| now < since(call) + RETURN_TIME);
+
+            self.0.extend(kept.map(|call| (call.claimant.number, since(call))));
+            overdue.extend(of_entry.iter().filter(|call| Some(*call) != kept).cloned());
+        }
+        overdue
+    }
+}
+
 /// Withdraws the claims that no call needs. Runs until the member stops.
 async fn withdraw_unneeded(lock_calls: Arc<LockCalls>, mut ticker: Ticker) -> ! {
     let mut searched = Instant::now();
     let mut has_waiters = true;
+    let mut absences = Absences::default();
     loop {
         let is_tick = tokio::select! {
             biased;
@@ -111,10 +163,16 @@ async fn withdraw_unneeded(lock_calls: Arc<LockCalls>, mut ticker: Ticker) -> ! 
             searched = Instant::now();
             has_waiters = !waiting.is_empty();
 
+            // No client can come back during an outage, so its time starts again afterwards.
+            if lock_calls.leadership.is_cut_off() {
+                absences = Absences::default();
+            }
+
             let own_id = lock_calls.base.config.id;
-            let (own, of_others): (Vec<_>, Vec<_>) =
+            let (mut ended, of_others): (Vec<_>, Vec<_>) =
                 waiting.into_iter().partition(|call| call.claimant.member == own_id);
-            failed.extend(own.into_iter().filter(|call| !lock_calls.is_running(call)));
+            ended.retain(|call| !lock_calls.is_running(call));
+            failed.extend(absences.overdue(ended, searched));
             lock_calls.withdraw_from_gone_members(of_others).await;
         }
 
@@ -124,27 +182,29 @@ async fn withdraw_unneeded(lock_calls: Arc<LockCalls>, mut ticker: Ticker) -> ! 
 
 impl LockCalls {
     /// Registers a call for the queue entry `key`. Its claim is left alone until the call [ends](LockCalls::end).
-    pub fn begin(&self, key: Bytes) -> LockCall {
-        let claimant =
-            Claimant { member: self.base.config.id, number: self.base.env.random(), is_granted: false };
+    pub fn begin(&self, key: Bytes, on_failure: OnFailure) -> LockCall {
+        let number = (self.base.env.random() << 1) | on_failure as u64;
+        let claimant = Claimant { member: self.base.config.id, number, is_granted: false };
         self.known.running.lock().insert(claimant.number);
         LockCall { key, claimant }
     }
 
-    /// Forgets a call. If it `has_claim`, that claim is withdrawn in the background.
-    pub fn end(&self, call: &LockCall, has_claim: bool) {
+    /// Forgets a call. If it `withdraws`, its claim is withdrawn in the background. Otherwise a granted claim stays, and a
+    /// waiting one is left to the next search.
+    pub fn end(&self, call: &LockCall, withdraws: bool) {
         self.known.running.lock().remove(&call.claimant.number);
-        if has_claim {
+        if withdraws {
             self.known.add_failed(std::slice::from_ref(call));
             self.known.has_failed.notify_one();
         }
     }
 
-    /// Withdraws the claims of all calls on this member that have not succeeded. Call this when the member admits
-    /// no more writes. If it fails, the leader withdraws them later.
+    /// Withdraws the claims of all calls on this member that have not succeeded, except those that keep their place. Call
+    /// this when the member admits no more writes. The leader or the restarted member withdraws what is left.
     pub async fn withdraw_all_calls(&self, until: Instant) {
         let mut calls = self.state.waiting_calls();
         calls.retain(|call| call.claimant.member == self.base.config.id);
+        calls.retain(|call| OnFailure::of(call) == OnFailure::Leaves);
         calls.append(&mut self.known.failed.lock());
         let withdrawals = calls.chunks(WITHDRAWALS_MAX).map(|calls| self.withdraw(calls.to_vec()));
         let _ = timeout_at(until.min(Instant::now() + SHUTDOWN_WAIT), join_all(withdrawals)).await;
@@ -213,5 +273,25 @@ fn accepted(applied: Applied) -> Result<(), Error> {
     match applied.outcome {
         Outcome::Refused(refusal) => Err(refusal.into()),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn call(key: &'static str, number: u64) -> LockCall {
+        LockCall { key: key.into(), claimant: Claimant { member: 1, number, is_granted: false } }
+    }
+
+    #[test]
+    fn only_the_last_claim_that_keeps_its_place_is_delayed_on_each_entry() {
+        let ended = vec![call("a", 1), call("a", 3), call("a", 2), call("b", 4), call("c", 5)];
+        let (mut absences, start) = (Absences::default(), Instant::now());
+
+        let at_once = [call("a", 1), call("a", 2), call("b", 4)];
+        assert_eq!(absences.overdue(ended.clone(), start), at_once);
+        assert_eq!(absences.overdue(ended.clone(), start + RETURN_TIME / 2), at_once);
+        assert_eq!(absences.overdue(ended.clone(), start + RETURN_TIME), ended);
     }
 }

@@ -40,6 +40,9 @@ pub fn scenarios() -> Vec<Scenario> {
         Scenario::new("a_waiter_whose_member_shuts_down", 3, |s| {
             Box::pin(async move { report_error(&s, shutdowns(&s).await) })
         }),
+        Scenario::new("a_waiter_that_calls_again_keeps_its_place", 3, |s| {
+            Box::pin(async move { report_error(&s, returns(&s).await) })
+        }),
         Scenario::new("waiters_while_the_leader_is_paused", 3, |s| {
             Box::pin(async move { report_error(&s, queue_during(&s, Paused::Leader).await) })
         })
@@ -158,20 +161,69 @@ async fn shutdown(stage: &Stage, client: &Client, api: LockApi, id: u64) -> Resu
     let contender = || Contender::new(stage, client, api, &name);
     let (holder, waiter, next) = (contender().await?, contender().await?, contender().await?);
     let held = holder.acquire(other, TIMEOUT).await?;
-    let restart = async {
-        sleep(MOMENT).await;
-        stage.member(id).leave();
-        while stage.member(id).node().is_some() {
-            sleep(ms(5)).await;
-        }
-        stage.crash(id, Loss::All, true).await;
-    };
-    let (failed, ()) = tokio::join!(waiter.acquire(id, 3 * TIMEOUT), restart);
+    let (failed, ()) = tokio::join!(waiter.acquire(id, 3 * TIMEOUT), restart_soon(stage, id));
     stage.world().trace.event("script", format!("waited at n{id}: {failed:?}"));
     stage.until(|| stage.member(id).node().is_some_and(|node| *node.readiness().borrow())).await;
     holder.release(other, held).await?;
-    if next.acquire(other, TIMEOUT).await.is_err() {
+    if next.acquire(other, 2 * TIMEOUT).await.is_err() {
         stage.world().trace.violation(format!("locks: a call that failed holds {name}"));
+    }
+    Ok(())
+}
+
+/// Shuts member `id` down after a moment, and starts it again.
+async fn restart_soon(stage: &Stage, id: u64) {
+    sleep(MOMENT).await;
+    stage.member(id).leave();
+    while stage.member(id).node().is_some() {
+        sleep(ms(5)).await;
+    }
+    stage.crash(id, Loss::All, true).await;
+}
+
+/// A waiter's stream ends, because it hangs up or its member restarts, and it calls again a second later. Only the native API
+/// keeps its place, and no API keeps it for a client that stays away.
+async fn returns(stage: &Stage) -> Result<(), Error> {
+    let client = client(stage).await;
+    for api in SERVICES {
+        for restarts in [false, true] {
+            let (name, leader) = (format!("{api:?}-{restarts}"), stage.leader(None).await);
+            let (follower, contender) =
+                (stage.others(leader)[0], || Contender::new(stage, &client, api, &name));
+            let (holder, waiter) = (contender().await?, contender().await?);
+            holder.acquire(leader, TIMEOUT).await?;
+
+            if restarts {
+                let _ = tokio::join!(waiter.acquire(follower, TIMEOUT), restart_soon(stage, follower));
+            } else {
+                let _ = waiter.acquire(follower, MOMENT).await;
+            }
+            sleep(ms(1000)).await;
+            let kept =
+                if api == LockApi::Service { vec![holder.lease, waiter.lease] } else { vec![holder.lease] };
+            expect_order(stage, &client, &name, &kept).await?;
+
+            // The entry outlasts the withdrawal of the first call's claim.
+            let returned = async {
+                sleep(TIMEOUT).await;
+                expect_order(stage, &client, &name, &[holder.lease, waiter.lease]).await
+            };
+            tokio::join!(waiter.acquire(leader, TIMEOUT + MOMENT), returned).1?;
+
+            sleep(TIMEOUT).await;
+            expect_order(stage, &client, &name, &[holder.lease]).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn expect_order(stage: &Stage, client: &Client, name: &str, expected: &[LeaseId]) -> Result<(), Error> {
+    let found = waiting_order(client, name).await?;
+    if found != expected {
+        stage
+            .world()
+            .trace
+            .violation(format!("order of waiters: {found:?} instead of {expected:?} for {name}"));
     }
     Ok(())
 }
@@ -214,10 +266,7 @@ async fn queue_during(stage: &Stage, paused: Paused) -> Result<(), Error> {
     paused.iter().for_each(|id| stage.member(*id).resume());
     sleep(TIMEOUT).await;
 
-    let found = waiting_order(&client, name).await?;
-    if found != expected {
-        stage.world().trace.violation(format!("order of waiters: {found:?} instead of {expected:?}"));
-    }
+    expect_order(stage, &client, name, &expected).await?;
     Ok(())
 }
 

@@ -15,7 +15,7 @@ use quorate_client::{
         queue_watcher::{BlockedBy, QueueWatcher, Standing, WatchedEntry},
     },
 };
-use quorate_node::Node;
+use quorate_node::{Node, OnFailure};
 use quorate_types::{
     CallOptions, Compare, CompareTarget, Error, Grant, Guard, Header, KeyRange, KeyValue, LeaseId, Level, Op,
     OpResult, Operator, Put, Range, Revision, SortBy, Txn, TxnResult,
@@ -102,7 +102,7 @@ impl Entry {
         // The claim is registered before the write, so that it is withdrawn even if the write's outcome stays unknown.
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
         let txn = joining(name, Put { key: key.clone(), value, lease, prev_kv: false });
-        let mut claim = node.claim_entry(key.clone(), &mut options).await?;
+        let mut claim = node.claim_entry(key.clone(), OnFailure::Leaves, None, &mut options).await?;
         let answer = match &mut claim {
             Some(claim) => claim.confirm(txn, options).await?,
             None => node.txn_with(txn, options).await?,

@@ -9,9 +9,9 @@ use futures::{
 };
 use quorate_client::recipes::lock::{self, CleanUp};
 use quorate_common::pb::{convert, v1};
-use quorate_node::Node;
+use quorate_node::{Node, OnFailure};
 use quorate_types::{Acquire, CallOptions, Error, Guard, LockKey, LockProgress};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::Request;
 
 use crate::{Handlers, Messages, Reply, context::RpcContext};
@@ -20,8 +20,14 @@ use crate::{Handlers, Messages, Reply, context::RpcContext};
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Chooses how a failed call leaves the queue.
-async fn clean_up(node: &Node, acquire: &Acquire, options: &mut CallOptions) -> Result<CleanUp, Error> {
-    let claim = node.claim_entry(LockKey::requested_by(acquire), options).await?;
+async fn clean_up(
+    node: &Node,
+    acquire: &Acquire,
+    on_failure: OnFailure,
+    deadline: Option<Instant>,
+    options: &mut CallOptions,
+) -> Result<CleanUp, Error> {
+    let claim = node.claim_entry(LockKey::requested_by(acquire), on_failure, deadline, options).await?;
     Ok(claim.map_or(CleanUp::Entry, CleanUp::Claim))
 }
 
@@ -47,16 +53,18 @@ fn with_repeats(
 
 impl Handlers {
     /// Joins a lock's queue, and streams the client's position until the lock is granted or the client's
-    /// deadline passes. Leaves the queue if the client cancels the stream while it is still waiting.
+    /// deadline passes. `on_failure` applies if the stream ends earlier.
     fn queue(
         &self,
         request: v1::LockAcquireRequest,
+        on_failure: OnFailure,
         call: &RpcContext,
     ) -> Result<Messages<v1::LockAcquireResponse>, Error> {
         let (acquire, mut options) = (request.try_into()?, call.options()?);
         let (node, now) = (self.node(call).without_failover(), self.node(call));
+        let deadline = call.own_deadline();
         let queue = async move {
-            let clean_up = clean_up(&node, &acquire, &mut options).await?;
+            let clean_up = clean_up(&node, &acquire, on_failure, deadline, &mut options).await?;
             lock::acquire_with(&node, acquire, clean_up, options).await
         };
         let progress = queue.map_ok(lock::Waiter::into_stream).try_flatten_stream().boxed();
@@ -71,8 +79,10 @@ impl v1::lock_server::Lock for Handlers {
     type AcquireStream = Messages<v1::LockAcquireResponse>;
 
     async fn acquire(&self, request: Request<v1::LockAcquireRequest>) -> Reply<Self::AcquireStream> {
+        // Only the HTTP API, which calls from inside this process, can choose.
+        let on_failure = request.extensions().get().copied().unwrap_or(OnFailure::KeepsPlace);
         let (call, request) = RpcContext::split(request)?;
-        call.respond(self.queue(request, &call))
+        call.respond(self.queue(request, on_failure, &call))
     }
 
     async fn try_acquire(
@@ -83,7 +93,7 @@ impl v1::lock_server::Lock for Handlers {
         let acquire = async {
             let (node, acquire) = (self.node(&call).without_failover(), request.try_into()?);
             let mut options = call.options()?;
-            let clean_up = clean_up(&node, &acquire, &mut options).await?;
+            let clean_up = clean_up(&node, &acquire, OnFailure::Leaves, None, &mut options).await?;
             lock::try_acquire_with(&node, acquire, clean_up, options).await
         };
         call.respond(acquire.await.map(|(header, held)| v1::LockTryAcquireResponse {

@@ -13,7 +13,7 @@ use quorate_common::pb::{
     convert,
     v1::{self, lock_acquire_response::Progress},
 };
-use quorate_node::Renewal;
+use quorate_node::{OnFailure, Renewal};
 use quorate_store::state::GENERATED_IDS;
 use quorate_types::{Compare, Error, Guard, Header, LeaseId, LockMode, Op, Put, Txn, json::Number};
 use ring::digest::{SHA256, digest};
@@ -161,6 +161,9 @@ type Updates = Streaming<v1::LockAcquireResponse>;
 impl Attempt<'_> {
     async fn run(&self, request: v1::LockAcquireRequest) -> Reply {
         let value = request.value.clone();
+        let mut request = tonic::Request::new(request);
+        request.extensions_mut().insert(OnFailure::Leaves);
+
         let mut updates = self.rpc.lock().acquire(request).await?.into_inner();
         let queued = match self.next(&mut updates).await? {
             (header, Progress::Granted(held)) => return locks::granted(header, self.grant(held), self.ttl),

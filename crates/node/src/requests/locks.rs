@@ -8,21 +8,26 @@ use quorate_client::recipes::lock::EntryClaim;
 use quorate_raft::format::CLAIMS_FORMAT;
 use quorate_store::state::{Claim, Claimant, LockCall, Operation};
 use quorate_types::{CallOptions, Error, Txn, TxnResult, WriteAnswer};
+use tokio::time::Instant;
 
 use super::write::result_of;
-use crate::Node;
+use crate::{Node, lock_calls::OnFailure};
 
-/// A running call. Dropping it withdraws its claim in the background.
+/// A running call. Dropping it withdraws its claim in the background, after a delay if it keeps its place.
 struct RunningCall {
     node: Node,
     call: LockCall,
     /// Whether the state may hold a claim that must be withdrawn if the call ends now.
     has_claim: bool,
+    /// Whether that claim may be a granted one.
+    may_be_granted: bool,
+    /// When the client stops waiting, if it has said so.
+    deadline: Option<Instant>,
 }
 
 impl Node {
     /// Begins a call that relies on the queue entry `key`. Returns `None` while the cluster's log format has no
-    /// claims.
+    /// claims. A call that fails after its client's `deadline` leaves the queue at once, whatever `on_failure` says.
     ///
     /// # Errors
     /// Fails if the format cannot be confirmed. Without its claim, this call would lose the lock as soon as an earlier
@@ -30,15 +35,17 @@ impl Node {
     pub fn claim_entry<'a>(
         &'a self,
         key: Bytes,
+        on_failure: OnFailure,
+        deadline: Option<Instant>,
         options: &'a mut CallOptions,
     ) -> BoxFuture<'a, Result<Option<Box<dyn EntryClaim>>, Error>> {
         Box::pin(async move {
             if !self.confirm_log_format(CLAIMS_FORMAT, options).await? {
                 return Ok(None);
             }
-            let call = self.inner.lock_calls.begin(key);
+            let (node, call) = (self.clone(), self.inner.lock_calls.begin(key, on_failure));
             let claim: Box<dyn EntryClaim> =
-                Box::new(RunningCall { node: self.clone(), call, has_claim: false });
+                Box::new(RunningCall { node, call, has_claim: false, may_be_granted: false, deadline });
             Ok(Some(claim))
         })
     }
@@ -66,13 +73,25 @@ impl RunningCall {
         options: CallOptions,
     ) -> Result<WriteAnswer<TxnResult>, Error> {
         let had_claim = mem::replace(&mut self.has_claim, true);
+        let was_granted = self.may_be_granted;
+        self.may_be_granted |= is_granted;
         self.call.claimant.is_granted |= is_granted;
+
         let call =
             LockCall { key: self.call.key.clone(), claimant: Claimant { is_granted, ..self.call.claimant } };
         let claim = Operation::Claim(Box::new(Claim { call, txn }));
         let answer = self.node.write(claim, options, result_of!(Txn)).await;
+
         self.has_claim = had_claim || answer.as_ref().err().is_none_or(Error::maybe_committed);
+        let has_succeeded = answer.as_ref().map_or_else(Error::maybe_committed, |it| it.result.succeeded);
+        self.may_be_granted = was_granted || (is_granted && has_succeeded);
         answer
+    }
+
+    /// Whether the entry should outlast this call, for a client that may come back.
+    fn keeps_place(&self) -> bool {
+        let is_expired = self.deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        OnFailure::of(&self.call) == OnFailure::KeepsPlace && !self.may_be_granted && !is_expired
     }
 }
 
@@ -106,6 +125,6 @@ impl EntryClaim for RunningCall {
 
 impl Drop for RunningCall {
     fn drop(&mut self) {
-        self.node.inner.lock_calls.end(&self.call, self.has_claim);
+        self.node.inner.lock_calls.end(&self.call, self.has_claim && !self.keeps_place());
     }
 }

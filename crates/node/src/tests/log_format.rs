@@ -21,7 +21,9 @@ async fn old_cluster() -> Cluster {
 }
 
 async fn claims(node: &Node, timeout: Duration) -> Result<bool, Error> {
-    node.claim_entry("lock/1".into(), &mut within(timeout)).await.map(|claim| claim.is_some())
+    node.claim_entry("lock/1".into(), crate::OnFailure::Leaves, None, &mut within(timeout))
+        .await
+        .map(|claim| claim.is_some())
 }
 
 #[tokio::test(flavor = "multi_thread")]
