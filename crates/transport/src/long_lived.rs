@@ -32,7 +32,9 @@ pub struct CallLimits {
     pub port_watches: usize,
     /// Watch streams on one connection. They take half of the memory that it may use.
     pub watches: usize,
-    /// Long-lived calls on one connection. This leaves room for locks and renewals beside the watches.
+    /// Long-lived calls on one connection, at which waiters are refused. This leaves room for locks beside the watches.
+    pub waiters: usize,
+    /// Long-lived calls on one connection. This leaves room for renewals beside the watches and waiters.
     pub long_lived: usize,
     /// All calls on one connection. The rest of its memory is for large messages.
     pub calls: usize,
@@ -43,7 +45,8 @@ impl CallLimits {
         let port_watches = bytes_max / 2 / CALL_BYTES;
         let watches = port_watches / 2;
         let calls = (watches + watches / 4).max(BURST_CALLS_MAX);
-        CallLimits { port_watches, watches, long_lived: watches + watches / 8, calls }
+        let waiters = watches + watches / 8;
+        CallLimits { port_watches, watches, waiters, long_lived: waiters + watches / 16, calls }
     }
 }
 

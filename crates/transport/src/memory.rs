@@ -336,14 +336,15 @@ impl CallMemory {
     fn has_room_for(&self, kind: LongLived) -> bool {
         let Connection { calls, share, .. } = &*self.connection;
         let limits = CallLimits::within(share.memory.bytes_max);
-        if kind != LongLived::Watch {
-            return calls.long_lived() < limits.long_lived;
-        }
 
         // Whatever the others watch, a connection can use half of its own reserve.
         let fits_port =
-            share.memory.watches.load(Relaxed) < limits.port_watches || share.fits_reserve(share.held());
-        fits_port && calls.long_lived() < limits.watches
+            || share.memory.watches.load(Relaxed) < limits.port_watches || share.fits_reserve(share.held());
+        match kind {
+            LongLived::Watch => calls.long_lived() < limits.watches && fits_port(),
+            LongLived::Waiter => calls.long_lived() < limits.waiters,
+            LongLived::Requests => calls.long_lived() < limits.long_lived,
+        }
     }
 
     /// Returns the counters that include a call of this kind.
@@ -563,9 +564,10 @@ mod tests {
         for _ in 0..2 {
             let watches: Vec<_> = connections.iter().map(|one| fill(one, LongLived::Watch)).collect();
             let waiters = fill(&connections[0], LongLived::Waiter);
+            let renewals = fill(&connections[0], LongLived::Requests);
             assert_eq!(
-                [&watches[0], &watches[1], &watches[15], &waiters].map(Vec::len),
-                [4096, 4096, 128, 512]
+                [&watches[0], &watches[1], &watches[15], &waiters, &renewals].map(Vec::len),
+                [4096, 4096, 128, 512, 256]
             );
             assert!(connections.iter().all(|one| CallMemory::new(one.clone()).check(2 * MIB).is_ok()));
         }

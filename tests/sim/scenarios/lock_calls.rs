@@ -266,8 +266,7 @@ async fn queue_during(stage: &Stage, paused: Paused) -> Result<(), Error> {
     paused.iter().for_each(|id| stage.member(*id).resume());
     sleep(TIMEOUT).await;
 
-    expect_order(stage, &client, name, &expected).await?;
-    Ok(())
+    expect_order(stage, &client, name, &expected).await
 }
 
 /// Returns the leases in a lock's queue, beginning with the holder's.
