@@ -9,11 +9,8 @@ use std::{
 };
 
 use futures::StreamExt;
-use quorate_client::api::{KvApi, WatchApi, WatchStream};
-use quorate_types::{
-    CallOptions, Consistency, Error, FIRST_REVISION, Range, Revision, Watch, WatchEvent, WatchUpdate,
-    error::printable,
-};
+use quorate_client::api::{WatchApi, WatchStream};
+use quorate_types::{Error, Revision, Watch, WatchEvent, WatchUpdate, error::printable};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{task::spawn_blocking, time::sleep};
 
@@ -21,7 +18,7 @@ use super::{
     Context, Failure,
     args::{ClusterArgs, OutputForm, WatchArgs},
     credentials::withhold,
-    note,
+    hint, note,
     output::{self, EventObject, ProgressObject},
     quorum,
     signals::{GRACE, Signals},
@@ -30,9 +27,6 @@ use super::{
 /// Maximum size of a key or value in a command's environment, in bytes, because operating systems
 /// limit the environment. A larger one ends the watch, unless its variable is turned off.
 const ENV_BYTES_MAX: usize = 64 << 10;
-
-/// The timeout of the read that finds the cluster's revision. It only serves a warning, and a watch needs no quorum.
-const REVISION_READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs `watch` until a signal arrives or the reader closes the output.
 pub(super) async fn watch(context: &mut Context<'_>, args: WatchArgs) -> Result<ExitCode, Failure> {
@@ -47,13 +41,10 @@ pub(super) async fn watch(context: &mut Context<'_>, args: WatchArgs) -> Result<
     };
     let start = async {
         args.cluster.check(context).await?;
-        if args.cluster.cluster_id.is_none() {
-            warn_if_ahead(context, &watch).await;
-        }
         context.client.watch_with(watch).await
     };
     let updates = tokio::select! {
-        updates = start => updates?,
+        updates = start => updates.map_err(failure)?,
         _ = signals.next() => return Ok(ExitCode::SUCCESS),
     };
     if context.global.output == OutputForm::Table && args.command.is_empty() {
@@ -90,7 +81,7 @@ async fn follow(
                 }
             }
             Some(Ok(update)) => print(context, update)?,
-            Some(Err(error)) => return Err(error.into()),
+            Some(Err(error)) => return Err(failure(error)),
             None => return Err(Error::NotReady("the watch has ended".to_owned()).into()),
         }
     }
@@ -110,23 +101,14 @@ impl ClusterArgs {
     }
 }
 
-/// A watch may start in the future, but such a revision is more often left over from a cluster that was rebuilt.
-async fn warn_if_ahead(context: &Context<'_>, watch: &Watch) {
-    if watch.start_revision <= FIRST_REVISION + 1 {
-        return;
+/// Names the likely cause of a start in the future, which a retry does not cure.
+fn failure(error: Error) -> Failure {
+    if !matches!(error, Error::FutureRevision { .. }) {
+        return error.into();
     }
-    let range = Range { keys_only: true, limit: 1, ..Range::new(watch.keys.clone()) };
-    let options = CallOptions { timeout: Some(REVISION_READ_TIMEOUT), ..CallOptions::default() };
-    let read = context.client.range_with(range, Consistency::default(), options).await;
-    if let Some(current) =
-        read.ok().map(|read| read.header.revision).filter(|at| at + 1 < watch.start_revision)
-    {
-        note(format_args!(
-            "warning: waiting for revision {}, but the cluster is at {current}; if it was rebuilt, start again without \
-             --from-revision",
-            watch.start_revision
-        ));
-    }
+
+    hint("if the cluster was rebuilt or restored, read the keys again, and watch without --from-revision");
+    Failure::not_retryable(&error)
 }
 
 fn print(context: &mut Context<'_>, update: WatchUpdate) -> io::Result<()> {

@@ -14,8 +14,8 @@ use super::{Header, KeyRange, KeyValue, Revision};
 pub struct Watch {
     /// The keys to watch.
     pub keys: KeyRange,
-    /// The first revision to report, which may be in the future. 0 starts after the current
-    /// revision of the member that serves the watch.
+    /// The first revision to report. 0 starts after the current revision of the member that serves the watch. A start
+    /// beyond the cluster's next revision fails with [`FutureRevision`](crate::Error::FutureRevision).
     pub start_revision: Revision,
     /// Omits puts.
     pub no_put: bool,

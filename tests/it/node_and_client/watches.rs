@@ -41,15 +41,31 @@ async fn a_watch_replays_filters_and_groups_events() -> Result<(), Error> {
     let first = store.put("a", "1").await?.header.revision;
     let mut all = store.watch(KeyRange::all()).from_revision(first).prev_kv().await?;
     let mut deletions = store.watch_with(Watch { no_put: true, ..Watch::new(KeyRange::all()) }).await?;
-    let mut future = store.watch(KeyRange::all()).from_revision(first + 2).await?;
     store.txn().then(Op::put("a", "2")).then(Op::put("b", "3")).await?;
     store.delete("a").await?;
     for expected in ["created", "put a=1 ()", "put a=2 (a=1), put b=3 ()", "delete a= (a=2)"] {
         assert_eq!(told(&mut all).await, expected);
     }
     for expected in ["created", "delete a= ()"] {
-        assert_eq!([told(&mut deletions).await, told(&mut future).await], [expected; 2]);
+        assert_eq!(told(&mut deletions).await, expected);
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_watch_cannot_start_beyond_the_next_revision() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let current = store.put("a", "1").await?.header.revision;
+
+    for requested in [current + 2, u64::MAX] {
+        // On a busy machine, the proof can come after the start.
+        let watch = async { store.watch("a").from_revision(requested).await?.try_collect::<Vec<_>>().await };
+        assert_eq!(watch.await, Err(Error::FutureRevision { requested, current }));
+    }
+
+    let mut next = store.watch("a").from_revision(current + 1).await?;
+    store.put("a", "2").await?;
+    assert_eq!([told(&mut next).await, told(&mut next).await], ["created", "put a=2 ()"]);
     Ok(())
 }
 

@@ -102,7 +102,9 @@ impl Follower {
     /// Reads all keys again, if the watch cannot go on from the copy's revision.
     async fn recover(&mut self, interrupted: Error) -> Result<(), Error> {
         match interrupted {
-            Error::Compacted { .. } => self.reload(&self.api, Level::Linearizable).await,
+            Error::Compacted { .. } | Error::FutureRevision { .. } => {
+                self.reload(&self.api, Level::Linearizable).await
+            }
             // A cluster that is restored or rebuilt has a new id.
             Error::WrongCluster(_) => {
                 let successor = self.api.unbound().ok_or(interrupted)?;

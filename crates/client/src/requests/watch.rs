@@ -36,8 +36,8 @@ impl<'a, A> WatchRequest<'a, A> {
         WatchRequest { api, watch: Watch::new(keys), cluster: None }
     }
 
-    /// Starts with the changes at this revision, which may be in the past or in the future. Default: the next
-    /// change.
+    /// Starts with the changes at this revision, which may be in the past. A start beyond the cluster's next revision
+    /// fails with [`Error::FutureRevision`]. Default: the next change.
     pub fn from_revision(mut self, revision: Revision) -> Self {
         self.watch.start_revision = revision;
         self

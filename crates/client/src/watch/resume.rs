@@ -143,6 +143,11 @@ impl ResumingWatch {
             self.refused_tokens += 1;
             return Ok(());
         }
+        // Unlike for a read, the member has asked the leader, so no other member can do better.
+        if matches!(error, Error::FutureRevision { .. }) {
+            return Err(error);
+        }
+
         let minimum = match retry::decide(Kind::Read, &error) {
             Retry::Never => return Err(error),
             Retry::After(minimum) => minimum,

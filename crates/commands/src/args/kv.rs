@@ -173,7 +173,7 @@ pub struct ScanArgs {
 pub struct WatchArgs {
     #[command(flatten)]
     pub keys: KeyArgs,
-    /// First revision to report, which may be in the future; 0 reports only new changes.
+    /// First revision to report, at most the cluster's next one; 0 reports only new changes.
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub from_revision: Revision,
     #[command(flatten)]

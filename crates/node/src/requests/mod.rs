@@ -16,6 +16,7 @@
 
 mod etcd;
 mod exactly_once;
+mod future_start;
 mod kv;
 mod lease_ids;
 pub mod leases;

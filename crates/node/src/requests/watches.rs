@@ -89,7 +89,7 @@ impl Node {
         }
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
         let limit = RevisionLimit { name: Limit::PrevKvRevisionBytes, bytes };
-        let (outputs, progress) = self.open_watch_in_parts(watch, None)?;
+        let (outputs, progress) = self.open_watch(watch, None)?;
         let node = self.clone();
         let mut updates = limit.join_parts(outputs).map_ok(move |output| node.watch_update(output));
         let first = updates.next().await.unwrap_or(Err(Error::ShuttingDown));
@@ -146,7 +146,8 @@ impl RevisionLimit {
 impl Node {
     /// Starts a watch. Unlike [`WatchApi::watch_with`] it adds no headers. Use the returned handle to request
     /// progress reports. Without a `limit`, large revisions are sent in parts. With a `limit`, each revision
-    /// is sent whole, and a revision that exceeds the limit ends the stream with `TooLarge`.
+    /// is sent whole, and a revision that exceeds the limit ends the stream with `TooLarge`. A start beyond the cluster's
+    /// next revision ends it with `FutureRevision`.
     ///
     /// Dropping the stream ends the watch. A stream that is not read holds a bounded amount of
     /// memory and delays neither writers nor other watches.
@@ -159,7 +160,10 @@ impl Node {
         watch: Watch,
         limit: Option<RevisionLimit>,
     ) -> Result<(WatchOutputs, ProgressRequest), Error> {
+        let start = watch.start_revision;
         let (outputs, progress) = self.open_watch_in_parts(watch, limit.map(|limit| limit.bytes))?;
+        let outputs = self.fail_if_in_future(start, outputs);
+
         let Some(limit) = limit else { return Ok((outputs, progress)) };
         let checked = stream::try_unfold(outputs, move |mut outputs| async move {
             let Some(output) = outputs.try_next().await? else { return Ok(None) };
@@ -169,7 +173,8 @@ impl Node {
         Ok((checked.boxed(), progress))
     }
 
-    /// Starts a watch that sends large revisions in parts: those above `whole_bytes_max`, if that is given.
+    /// Starts a watch that sends large revisions in parts: those above `whole_bytes_max`, if that is given. As in etcd, it
+    /// may start in the future.
     pub fn open_watch_in_parts(
         &self,
         watch: Watch,

@@ -192,13 +192,15 @@ fn deleted_keys(update: Option<Result<WatchUpdate, Error>>) -> Result<(Vec<Bytes
     Ok((keys, header.revision))
 }
 
-/// Returns the events of an update, if it has any. If the watch has ended, or its next revision is compacted, the queue
-/// must be read again.
+/// Returns the events of an update, if it has any. If the watch has ended, or the store does not have its next revision, the
+/// queue must be read again.
 fn events_of(update: Option<Result<WatchUpdate, Error>>) -> Result<Option<(Header, Vec<WatchEvent>)>, Woken> {
     match update {
         Some(Ok(WatchUpdate::Events { header, events })) => Ok(Some((header, events))),
         Some(Ok(_)) => Ok(None),
-        None | Some(Err(Error::Compacted { .. })) => Err(Woken::ReadQueue { changed_at: 0 }),
+        None | Some(Err(Error::Compacted { .. } | Error::FutureRevision { .. })) => {
+            Err(Woken::ReadQueue { changed_at: 0 })
+        }
         Some(Err(error)) => Err(Woken::WatchFailed(error)),
     }
 }
