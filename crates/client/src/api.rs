@@ -12,7 +12,12 @@ use quorate_types::{
 };
 use tokio::sync::Notify;
 
-use crate::{abandoned::Abandoned, env::Env, holders::Holders, turns::Turns};
+use crate::{
+    abandoned::Abandoned,
+    env::{Env, Moment},
+    holders::Holders,
+    turns::Turns,
+};
 
 /// The timeout of a call, unless the call or the client sets another.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -414,6 +419,17 @@ pub trait Hooks: Sync {
         _watch: &Watch,
         _prompt: Arc<Notify>,
     ) -> Option<BoxFuture<'_, Result<WatchStream, Error>>> {
+        None
+    }
+
+    /// Renews a lease together with others, at the latest `within` this time, if that saves this store any work. The
+    /// result has the moment before the renewal was sent.
+    fn renew_with_others(
+        &self,
+        _lease: LeaseId,
+        _within: Duration,
+        _timeout: Duration,
+    ) -> Option<BoxFuture<'_, (Moment, Result<KeptAlive, Error>)>> {
         None
     }
 

@@ -95,7 +95,8 @@ use self::{
         login::Tokens, retry::RetryBudget, routing::ClusterView, session::Sessions, srv::SrvRecords,
         uploads::Uploads,
     },
-    env::{Env, Net, srv_name},
+    env::{Env, Moment, Net, srv_name},
+    rpc::renewals::Renewals,
     tls::TlsNet,
     turns::Turns,
     watch::SharedStream,
@@ -135,6 +136,7 @@ struct Inner {
     tokens: Tokens,
     sessions: Sessions,
     uploads: Uploads,
+    renewals: Renewals,
     update_turns: Turns,
     abandoned: Abandoned,
     /// The stream that all watches share. Locked while a stream is being opened, so that concurrent watches open only
@@ -345,6 +347,7 @@ impl ClientBuilder {
             tokens: Tokens::new(self.credentials.clone())?,
             sessions: Sessions::default(),
             uploads: Uploads::default(),
+            renewals: Renewals::default(),
             update_turns: Turns::default(),
             abandoned: Abandoned::default(),
             watch_stream: Default::default(),
@@ -455,6 +458,15 @@ impl api::Hooks for Client {
         timeout: Option<Duration>,
     ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
         self.send_leased_txn(grant, txn, CallOptions { timeout, ..CallOptions::default() })
+    }
+
+    fn renew_with_others(
+        &self,
+        lease: LeaseId,
+        within: Duration,
+        timeout: Duration,
+    ) -> Option<BoxFuture<'_, (Moment, Result<KeptAlive, Error>)>> {
+        Some(Box::pin(self.renew_in_batch(lease, within, timeout)))
     }
 
     /// Refills the retry budget. The wait may have spent it, and the first calls could then not fail over.

@@ -23,7 +23,7 @@ use std::{
 use bytes::Bytes;
 use futures::{FutureExt, TryFutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use quorate_types::{CallOptions, Error, Grant, Granted, Guard, LeaseId, error::printable};
+use quorate_types::{CallOptions, Error, Grant, Granted, Guard, KeptAlive, LeaseId, error::printable};
 use tokio::{
     runtime::Handle,
     sync::{Notify, watch},
@@ -358,11 +358,30 @@ impl SharedLease {
 
     /// Sends one keep-alive and extends the deadline. A lease that is lost stays lost.
     async fn keep_alive(&self, timeout: Duration) -> Result<(), Error> {
+        let (sent, renewed) = self.send_keep_alive(Duration::ZERO, timeout).await;
+        self.record_renewal(sent, renewed)
+    }
+
+    /// Sends a keep-alive, at the latest `within` this time. Returns the moment before it was sent, and its outcome.
+    async fn send_keep_alive(
+        &self,
+        within: Duration,
+        timeout: Duration,
+    ) -> (Moment, Result<KeptAlive, Error>) {
+        if let Some(batched) = self.api.internals().hooks.renew_with_others(self.id, within, timeout) {
+            return batched.await;
+        }
+        if !within.is_zero() {
+            sleep(within).await;
+        }
+
         // Read the clock before sending, so that the deadline passes before the cluster lets the lease expire.
         let sent = self.api.env().now();
         let options = CallOptions { timeout: Some(timeout), ..CallOptions::default() };
-        let renewed = self.api.keep_alive(self.id, options).await;
+        (sent, self.api.keep_alive(self.id, options).await)
+    }
 
+    fn record_renewal(&self, sent: Moment, renewed: Result<KeptAlive, Error>) -> Result<(), Error> {
         let error = renewed.as_ref().err().cloned();
         self.renewal_error.send_if_modified(|last| {
             let previous = mem::replace(last, error);
@@ -419,22 +438,31 @@ async fn keep_until_lost(shared: Arc<SharedLease>, sent: Moment) {
 /// Sends a keep-alive once per period, and sooner after a failure.
 async fn send_keep_alives(shared: &SharedLease, mut sent: Moment) {
     let mut period = shared.period.subscribe();
-    let now = || shared.api.env().now();
+    let mut has_failed = false;
 
     loop {
-        // Wait until the next keep-alive is due. If the period changes meanwhile, work out the pause again.
-        let pause = period.borrow_and_update().saturating_sub(now().since(sent));
-        if timeout(pause, period.changed()).await.is_ok() {
-            continue;
-        }
+        let interval = *period.borrow_and_update();
+        let interval = if has_failed { check_interval(shared.ttl) } else { interval };
+        let left = |wait: Duration| wait.saturating_sub(shared.api.env().now().since(sent));
 
-        // Try until one succeeds. The next period counts from when that one was sent.
-        sent = now();
-        while let Err(error) = shared.keep_alive(shared.ttl / RENEWALS_PER_TTL).await {
-            tracing::debug!(lease = shared.id, %error, "cannot keep a lease alive");
-            sleep(check_interval(shared.ttl).saturating_sub(now().since(sent))).await;
-            sent = now();
-        }
+        // In the second half of the interval, the keep-alive can go along with those of other leases.
+        let renewal = async {
+            sleep(left(interval / 2)).await;
+            shared.send_keep_alive(left(interval), shared.ttl / RENEWALS_PER_TTL).await
+        };
+
+        // If the period changes meanwhile, work out the pause again.
+        let renewed;
+        (sent, renewed) = tokio::select! {
+            biased;
+            renewal = renewal => renewal,
+            _ = period.changed(), if !has_failed => continue,
+        };
+
+        let recorded = shared.record_renewal(sent, renewed);
+        has_failed = recorded
+            .inspect_err(|error| tracing::debug!(lease = shared.id, %error, "cannot keep a lease alive"))
+            .is_err();
     }
 }
 

@@ -1,21 +1,16 @@
 //! [`LeaseApi`] over gRPC.
 
 use bytes::Bytes;
-use futures::stream;
 use quorate_types::{
     CallOptions, Error, Grant, Granted, KeptAlive, LeaseId, LeaseInfo, LeaseList, Revoked, Route, WriteAnswer,
 };
-use tonic::{Response, Status};
 
 use crate::{
     Client,
     api::{AsyncResult, LeaseApi},
     call::{pace::Work, retry::Kind},
     connection::{pipeline::Transport, services},
-    pb::{
-        convert::{self, error, lease},
-        v1,
-    },
+    pb::{convert::lease, v1},
 };
 
 impl LeaseApi for Client {
@@ -44,18 +39,7 @@ impl LeaseApi for Client {
     }
 
     fn keep_alive(&self, id: LeaseId, options: CallOptions) -> impl AsyncResult<KeptAlive> {
-        self.in_task(move |client| async move {
-            let plan = client.plan(Kind::Read, Route::Leader, options)?.urgent().doing(Work::Renewal);
-            let send = |to: Transport, request: tonic::Request<v1::LeaseKeepAliveRequest>| async move {
-                let (metadata, extensions, message) = request.into_parts();
-                let one = tonic::Request::from_parts(metadata, extensions, stream::iter([message]));
-                first(services::lease(to.channel).keep_alive(one).await?.into_inner()).await
-            };
-            let answered = client.call(&plan, || v1::LeaseKeepAliveRequest { id }, send).await?;
-            let kept = lease::kept_alive(answered.message)?;
-            client.learn_term(&answered.endpoint, &kept.header)?;
-            Ok(kept)
-        })
+        self.in_task(move |client| async move { client.renew_alone(id, options).await })
     }
 
     fn time_to_live(
@@ -92,20 +76,5 @@ impl LeaseApi for Client {
             client.learn_term(&answered.endpoint, &list.header)?;
             Ok(list)
         })
-    }
-}
-
-/// Reads the answer to the single keep-alive sent on a stream. The API reports errors inside the answer. This
-/// function converts them to a status, so that the call is retried like any other. Errors about the lease
-/// itself stay in the answer, because a retry cannot help.
-async fn first(
-    mut answers: tonic::Streaming<v1::LeaseKeepAliveResponse>,
-) -> Result<Response<v1::LeaseKeepAliveResponse>, Status> {
-    let answer = answers.message().await?;
-    let answer = answer.ok_or_else(|| Status::unavailable("the stream ended without an answer"))?;
-    match answer.error.clone().map(|detail| error::from_detail(detail, &answer.error_message)) {
-        Some(refusal) if refusal.refusal().is_some() => Err(convert::to_status(&refusal, "")),
-        None | Some(Error::LeaseNotFound(_) | Error::Invalid(_)) => Ok(Response::new(answer)),
-        Some(refusal) => Err(convert::to_status(&refusal, "")),
     }
 }

@@ -7,5 +7,6 @@ mod history;
 pub mod import;
 pub mod kv;
 pub mod lease;
+pub(crate) mod renewals;
 pub mod scan;
 mod write;
