@@ -433,6 +433,11 @@ pub trait Hooks: Sync {
         None
     }
 
+    /// Returns a wait for the end of the outage or for the caller's turn to try, if this store knows of an outage.
+    fn turn_in_outage(&self) -> Option<BoxFuture<'_, ()>> {
+        None
+    }
+
     /// Completes a `ready` request whose read has succeeded. Returns false if the request must wait longer.
     fn confirm_ready(&self) -> bool {
         true

@@ -60,7 +60,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
@@ -92,8 +92,8 @@ use self::{
     abandoned::Abandoned,
     api::DEFAULT_TIMEOUT,
     call::{
-        login::Tokens, retry::RetryBudget, routing::ClusterView, session::Sessions, srv::SrvRecords,
-        uploads::Uploads,
+        login::Tokens, outage::Outage, retry::RetryBudget, routing::ClusterView, session::Sessions,
+        srv::SrvRecords, uploads::Uploads,
     },
     env::{Env, Moment, Net, srv_name},
     rpc::renewals::Renewals,
@@ -133,6 +133,7 @@ struct Inner {
     settings: ClientBuilder,
     net: Arc<dyn Net>,
     budget: RetryBudget,
+    outage: Outage,
     tokens: Tokens,
     sessions: Sessions,
     uploads: Uploads,
@@ -344,6 +345,7 @@ impl ClientBuilder {
             net,
             has_listed: AtomicBool::new(false),
             budget: RetryBudget::new(self.retry_budget.unwrap_or(DEFAULT_RETRY_BUDGET)),
+            outage: Outage::new(),
             tokens: Tokens::new(self.credentials.clone())?,
             sessions: Sessions::default(),
             uploads: Uploads::default(),
@@ -467,6 +469,11 @@ impl api::Hooks for Client {
         timeout: Duration,
     ) -> Option<BoxFuture<'_, (Moment, Result<KeptAlive, Error>)>> {
         Some(Box::pin(self.renew_in_batch(lease, within, timeout)))
+    }
+
+    fn turn_in_outage(&self) -> Option<BoxFuture<'_, ()>> {
+        let outage = &self.inner.outage;
+        outage.is_on().then(|| outage.turn().boxed())
     }
 
     /// Refills the retry budget. The wait may have spent it, and the first calls could then not fail over.

@@ -9,6 +9,7 @@ mod hedge;
 mod hedge_budget;
 pub mod login;
 pub mod nearest;
+pub mod outage;
 pub mod pace;
 mod plan;
 mod reach;
@@ -162,6 +163,7 @@ impl Client {
                 Ok(message) => {
                     self.view().learn_answer(endpoint, plan.work, began, Instant::now());
                     self.inner.budget.refund();
+                    self.inner.outage.note_success(plan.work);
                     self.refresh_if_old();
                     return Ok(Answered { endpoint: endpoint.clone(), message });
                 }
@@ -400,6 +402,9 @@ impl Client {
 
         // A spent budget ends the call if the application has set it. The default budget only slows the call down.
         if !self.inner.budget.take() {
+            if failure.error().is_outage(true) {
+                self.inner.outage.begin();
+            }
             if self.inner.settings.retry_budget.is_some() {
                 return Err(attempts.most_informative(failure).into());
             }

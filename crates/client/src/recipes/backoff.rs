@@ -3,6 +3,7 @@
 
 use std::{future::Future, time::Duration};
 
+use futures::FutureExt;
 use quorate_types::Error;
 use tokio::time::sleep;
 
@@ -20,11 +21,20 @@ where
     F: Future<Output = Result<T, Error>>,
 {
     let mut backoff = Backoff::default();
+    wait_for_turn(api).await;
+
     loop {
         match attempt().await {
             Err(error) => backoff.pause_after(api, error).await?,
             answer => return answer,
         }
+    }
+}
+
+/// During an outage, waits until it is over, or until it is this caller's turn to find that out.
+pub(super) async fn wait_for_turn(api: &AnyStore) {
+    if let Some(turn) = api.internals().hooks.turn_in_outage() {
+        turn.await;
     }
 }
 
@@ -61,7 +71,7 @@ impl Backoff {
         tokio::select! {
             biased;
             cause = holders::end(api.internals().holders) => Err(cause),
-            () = sleep(self.next_pause().max(required)) => Ok(()),
+            () = sleep(self.next_pause().max(required)).then(|()| wait_for_turn(api)) => Ok(()),
         }
     }
 

@@ -3,6 +3,7 @@
 //!
 //! Only two things count as evidence: a linearizable read, and the changes after that read. So a member that lags, a
 //! failover or a compaction cannot cause a false alarm. Errors are ignored, because the lease's deadline covers an outage.
+//! A client moves its watches away from a member that has lost touch with its cluster, so the key need not be polled.
 
 use std::time::Duration;
 
@@ -11,8 +12,9 @@ use futures::{TryStreamExt, future::BoxFuture};
 use quorate_types::{
     CallOptions, Error, Guard, KeyRange, KeyValue, Level, LockKey, Range, Watch, WatchUpdate,
 };
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::sleep;
 
+use super::backoff::wait_for_turn;
 use crate::{
     any_store::{AnyStore, erase},
     api::Api,
@@ -31,31 +33,28 @@ pub fn is_granted_entry(guard: &Guard, found: Option<&KeyValue>) -> bool {
 
 /// Resolves when a holder's entry is gone from the queue of its lock.
 #[doc(hidden)]
-pub async fn entry_gone<A: Api>(api: &A, guard: &Guard, ttl: Duration) {
-    until_entry_gone(&erase(api), guard, ttl).await;
+pub async fn entry_gone<A: Api>(api: &A, guard: &Guard) {
+    until_entry_gone(&erase(api), guard).await;
 }
 
-pub(super) fn until_entry_gone<'a>(api: &'a AnyStore, guard: &'a Guard, ttl: Duration) -> BoxFuture<'a, ()> {
-    Box::pin(follow(api, &guard.owner_key, ttl, |found| is_granted_entry(guard, found)))
+pub(super) fn until_entry_gone<'a>(api: &'a AnyStore, guard: &'a Guard) -> BoxFuture<'a, ()> {
+    Box::pin(follow(api, &guard.owner_key, |found| is_granted_entry(guard, found)))
 }
 
 /// Watches `key`, and returns once `is_expected` rejects its state. `is_expected` receives `None` if the key does not
 /// exist. It must not depend on the value, because the reads fetch only the key.
-///
-/// A watch on a partitioned member stays silent, so the key is also read once per `read_interval`.
 pub(super) async fn follow(
     api: &AnyStore,
     key: &Bytes,
-    read_interval: Duration,
     is_expected: impl Fn(Option<&KeyValue>) -> bool + Sync,
 ) {
     loop {
-        let next_read = Instant::now() + read_interval;
-        match timeout_at(next_read, has_changed(api, key, &is_expected)).await {
-            Ok(Ok(true)) => return,
-            Ok(Err(error)) if error == Error::user_deleted() => return,
+        wait_for_turn(api).await;
+        match has_changed(api, key, &is_expected).await {
+            Ok(true) => return,
+            Err(error) if error == Error::user_deleted() => return,
             // The watch must resume soon, for example once a new password has arrived.
-            _ => sleep_until(next_read.min(Instant::now() + RETRY_PAUSE)).await,
+            _ => sleep(RETRY_PAUSE).await,
         }
     }
 }

@@ -19,9 +19,6 @@ use crate::{
     holders::dismissal,
 };
 
-/// How often the key is read, in case its watch is stuck.
-const READ_INTERVAL: Duration = Duration::from_secs(60);
-
 /// The key's lease, while the key is known to be on it.
 type Current = Arc<Mutex<Option<Arc<SharedLease>>>>;
 
@@ -147,7 +144,7 @@ impl RegisteredKey {
                 |found: Option<&KeyValue>| found.is_some_and(|kv| (kv.lease == lease) == is_own);
             tokio::select! {
                 () = self.lease.ended(), if is_own => {}
-                () = follow(self.lease.api(), &self.put.key, READ_INTERVAL, has_same_owner) => {}
+                () = follow(self.lease.api(), &self.put.key, has_same_owner) => {}
             }
 
             // Stop reporting the key as registered before the put, which may take long.

@@ -244,7 +244,7 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
                     }
                     false => Cause::HolderFailed,
                 },
-                () = lock_watcher.lock_broken(args.ttl) => Cause::LockBroken,
+                () = lock_watcher.lock_broken() => Cause::LockBroken,
             }
         }
     };
@@ -301,7 +301,7 @@ impl Holder {
         loop {
             let broken = async {
                 sleep(SILENCE_MAX).await;
-                lock_watcher.lock_broken(ttl).await;
+                lock_watcher.lock_broken().await;
             };
             tokio::select! {
                 biased;
