@@ -73,6 +73,7 @@ impl Client {
             keeps_to_endpoints: false,
             ends_at_wrong_role: false,
             seeks_leader: false,
+            can_renumber: false,
             first_endpoint: None,
             request_id,
         })
@@ -382,7 +383,11 @@ impl Client {
             return Err(failure.into());
         }
 
-        let decision = failure.retry(plan.kind);
+        // Only a retry with the same sequence number can settle an unknown outcome.
+        let is_unknown = attempts.failure.as_ref().is_some_and(|earlier| earlier.error().maybe_committed());
+        let renumbers = plan.can_renumber && session::is_full(failure.error()) && !is_unknown;
+        let decision = if renumbers { Retry::Never } else { failure.retry(plan.kind) };
+
         attempts.tried.extend(plan.left_out(&self.view()));
         let others = self.view().untried(plan.route, &attempts.tried).count();
         attempts.last_round |= decision == Retry::EachMemberOnce;

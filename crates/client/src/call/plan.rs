@@ -27,6 +27,8 @@ pub(crate) struct Plan {
     pub(super) ends_at_wrong_role: bool,
     /// Whether the call is a read that the leader answers alone, and is worth a second connection for that.
     pub(super) seeks_leader: bool,
+    /// Whether the call is a write that ends if its session is full, to begin again with another sequence number.
+    pub can_renumber: bool,
     /// If set, the first attempt goes to this endpoint, whatever the route is.
     pub(super) first_endpoint: Option<String>,
     pub(super) request_id: AsciiMetadataValue,

@@ -38,6 +38,12 @@ const IDLE_KEEP_ALIVES_MAX: u32 = 3;
 /// within the cluster's limit on stored responses.
 const WINDOW: u64 = SESSION_RESPONSES_MAX as u64 - 1;
 
+/// Whether the cluster has refused a write because the stored responses leave no room for its own. They may be those of
+/// later writes, which are kept until this one has finished. A retry with the same number would then never succeed.
+pub(crate) fn is_full(error: &Error) -> bool {
+    matches!(error, Error::Overloaded { what, .. } if what.contains("unacknowledged responses"))
+}
+
 /// A client, or an embedded member.
 pub trait SessionOwner: LeaseApi + Sized + Send + Sync + 'static {
     /// Opens a session that lives for [`TTL`].

@@ -2,11 +2,15 @@
 
 use prost::Message;
 use quorate_types::{CallOptions, Error, Route, WriteAnswer};
+use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
 use crate::{
     Client,
-    call::{retry::Kind, session::SequenceNumber},
+    call::{
+        retry::{self, Kind},
+        session::{self, SequenceNumber},
+    },
     connection::pipeline::Transport,
     pb::{convert, v1},
 };
@@ -66,11 +70,13 @@ impl Client {
         let uses_own_session = self.inner.settings.sessions && options.session.is_none();
         let has_session = uses_own_session || options.session.is_some();
         let kind = if has_session { Kind::IdempotentWrite } else { Kind::Write };
-        let plan = self.plan(kind, Route::Leader, options.clone())?;
+        let mut plan = self.plan(kind, Route::Leader, options.clone())?;
+        plan.can_renumber = uses_own_session;
 
         // Wait before taking a sequence number, so that a burst leaves the session's window to small writes.
         let upload = self.inner.uploads.admit(message.encoded_len(), plan.deadline).await?;
 
+        let mut refusals = 0;
         let answered = loop {
             let number = if uses_own_session {
                 Some(self.inner.sessions.sequence_number(self, M::WRITES, plan.deadline).await?)
@@ -87,6 +93,17 @@ impl Client {
                 // Retrying in a new session is safe: if any attempt might have been applied, `call` would
                 // have returned that attempt's error instead of `SessionExpired`.
                 (Err(Error::SessionExpired(_)), Some(number)) => number.mark_session_expired(),
+                // For the same reason, so is a retry with a new number. Finishing the old one makes room.
+                (Err(error), Some(number)) if session::is_full(&error) => {
+                    drop(number);
+                    let pause = retry::pause(refusals, self.jitter());
+                    if !retry::has_time_for_another(kind, pause, plan.remaining()) {
+                        return Err(error);
+                    }
+
+                    refusals += 1;
+                    sleep(pause).await;
+                }
                 (answered, _) => break answered?,
             }
         };
