@@ -72,11 +72,14 @@ pub use self::call::retry::unreachable;
 pub use self::call::{session, uploads};
 pub use self::credentials::Credentials;
 pub use self::mirror::{Mirror, Snapshot};
-#[doc(hidden)]
-pub use self::requests::ttl_put::{TtlPut, put_with_ttl};
 #[cfg(feature = "serde")]
 pub use self::requests::typed;
 pub use self::requests::{GetAnswer, Store};
+#[doc(hidden)]
+pub use self::requests::{
+    cut_reads::txn_with_all_pairs,
+    ttl_put::{TtlPut, put_with_ttl},
+};
 pub use self::rpc::backup::{BackupAnswer, BackupStream};
 pub use self::rpc::scan::{ScanAnswer, ScanStream};
 #[doc(inline)]

@@ -182,7 +182,7 @@ pub(super) async fn txn(context: &mut Context<'_>, args: TxnArgs) -> Result<Exit
     let options = context.guarded(args.guards);
     let txn = read_txn(args.text, args.json)?;
     let is_read = txn.is_read_only() && options.guards.is_empty();
-    let answer = context.client.txn_with(txn, options).await?;
+    let answer = quorate_client::txn_with_all_pairs(&context.client, txn, options).await?;
     let succeeded = answer.result.succeeded;
     let description = match is_read {
         true => evidence::describe_read_only(&answer.header, &answer.write),

@@ -5,7 +5,6 @@ use std::{
     io::{self, Write},
     os::unix::ffi::OsStrExt,
     process::{Command, ExitCode, ExitStatus, Stdio},
-    time::Duration,
 };
 
 use futures::StreamExt;

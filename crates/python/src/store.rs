@@ -434,7 +434,7 @@ impl Store {
         options: Arg<CallOptions>,
     ) -> PyResult<Call> {
         let txn = Txn { compares: when.0, then_ops: then.0, else_ops: or_else.0 };
-        request!(self, write, |api| api.txn_with(txn, options.0).await)
+        request!(self, write, |api| quorate_client::txn_with_all_pairs(&api, txn, options.0).await)
     }
 
     fn compact(&self, revision: Revision, options: Arg<CallOptions>) -> PyResult<Call> {

@@ -36,6 +36,7 @@ macro_rules! guard_method {
 }
 
 mod answer;
+pub(crate) mod cut_reads;
 mod leader;
 mod lease;
 mod list;

@@ -8,7 +8,7 @@ use quorate_types::{
 };
 use tokio::task::coop::cooperative;
 
-use super::answer::Answer;
+use super::{answer::Answer, cut_reads::txn_with_all_pairs};
 use crate::api::KvApi;
 
 /// A write `W`: a put, a deletion or a transaction.
@@ -152,6 +152,6 @@ impl<'a, A: KvApi> IntoFuture for TxnRequest<'a, A> {
     type IntoFuture = Answer<'a, WriteAnswer<TxnResult>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.api.txn_with(self.write, self.options))
+        Box::pin(txn_with_all_pairs(self.api, self.write, self.options))
     }
 }

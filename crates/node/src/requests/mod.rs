@@ -7,7 +7,7 @@
 //! | the steps that all writes share | `write`, and `exactly_once` for those of the embedding program |
 //! | the steps that all reads share | `proof` |
 //! | transactions, and answers of any size | `txn`, `pairs` and `scan` |
-//! | watches | `watches` |
+//! | watches | `watches` and `future_start` |
 //! | leases and sessions | `leases` and `lease_ids` |
 //! | a client's wait for a lock | `locks` |
 //! | membership changes | `members` and `log_format` |
