@@ -250,9 +250,10 @@ impl ClientBuilder {
         self
     }
 
-    /// Sends key-value calls over one shared stream per connection (`Kv.Pipeline`) while at least this many
+    /// Sends key-value calls over shared streams (`Kv.Pipeline`) while at least this many
     /// are in flight. This saves most of the cost of a gRPC call, and guarantees and errors stay the same. Requests
-    /// above 16 KiB, and those that can return several pairs, are always sent as separate calls.
+    /// above 16 KiB, and those that can return several pairs, are always sent as separate calls. So are gets while
+    /// values above 64 KiB arrive, and writes never wait behind a get.
     ///
     /// The default, 0, always pipelines. `usize::MAX` never does, which suits a proxy that buffers whole requests.
     pub fn pipeline_above(mut self, calls: usize) -> ClientBuilder {

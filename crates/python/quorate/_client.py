@@ -43,8 +43,6 @@ class BaseClient(PerProcess):
     ) -> None:
         """Creates a client, which connects at its first request.
 
-        Large reads delay the other calls of their client, so give many of them a client of their own.
-
         Without `endpoints`, it reads `QUORATE_ENDPOINTS`, `QUORATE_CLIENT_TLS_CA`, `QUORATE_CLIENT_TLS_CERT`,
         `QUORATE_CLIENT_TLS_KEY`, `QUORATE_USER` and `QUORATE_PASSWORD`.
 

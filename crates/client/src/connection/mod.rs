@@ -9,7 +9,7 @@ pub mod token;
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
 use futures::{
@@ -63,8 +63,10 @@ impl Connection {
     /// Starts HTTP/2 on `io`. The channel never reconnects, because another cluster may have the address by then.
     pub async fn new(net: &dyn Net, address: &str, io: BoxIo) -> Result<Connection, Error> {
         let receiving = Arc::new(Mutex::new(None));
-        let received = receiving.clone();
+        let received_bytes = Arc::new(AtomicU64::new(0));
+        let (received, count) = (receiving.clone(), received_bytes.clone());
         let io = InspectReader::new(io, move |bytes: &[u8]| {
+            count.fetch_add(bytes.len() as u64, Relaxed);
             if bytes.len() >= LARGE_READ_BYTES {
                 *received.lock() = Some(Instant::now());
             }
@@ -82,7 +84,7 @@ impl Connection {
         let channel = endpoint.connect_with_connector(once).await;
         Ok(Connection {
             channel: channel.map_err(|error| not_connected(address, root_cause(&error)))?,
-            pipeline: Arc::new(Pipeline::new(address.to_owned())),
+            pipeline: Arc::new(Pipeline::new(address.to_owned(), received_bytes)),
             address: address.to_owned(),
             opened: Instant::now(),
             has_ended,

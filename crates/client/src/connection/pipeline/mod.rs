@@ -1,9 +1,19 @@
 //! `Kv.Pipeline`: many calls share one stream per connection, which saves most of the cost of a gRPC call. Errors,
 //! retries and round trips are the same as for separate calls.
+//!
+//! The responses of a stream arrive in order, and nothing in a get says how large its value is. So calls that return a value
+//! have a stream of their own, and are sent separately while the connection receives large responses.
 
 mod stream;
 
-use std::{future::Future, sync::Arc};
+use std::{
+    future::Future,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use prost::Message;
@@ -27,9 +37,18 @@ use crate::pb::{
 /// little.
 const CALL_BYTES_MAX: usize = 16 << 10;
 
+/// A response of this size delays those behind it noticeably on a slow link.
+const LARGE_RESPONSE_BYTES: usize = 64 << 10;
+
+/// How long gets are sent separately after a large response.
+const SEPARATE_TIME: Duration = Duration::from_secs(10);
+
 /// A request that can be sent through a pipeline or as a separate gRPC call.
 pub(crate) trait Pipelined: Message + AnswerSize + Sized {
-    type Answer: Send + 'static;
+    type Answer: Message + Send + 'static;
+
+    /// Whether the response can have a stored value.
+    fn returns_value(&self) -> bool;
 
     fn wrap(self) -> pipeline_call::Request;
 
@@ -44,9 +63,13 @@ pub(crate) trait Pipelined: Message + AnswerSize + Sized {
 }
 
 macro_rules! pipelined {
-    ($request:ty, $answer:ty, $kind:ident, $method:ident) => {
+    ($request:ty, $answer:ty, $kind:ident, $method:ident, $returns_value:expr) => {
         impl Pipelined for $request {
             type Answer = $answer;
+
+            fn returns_value(&self) -> bool {
+                $returns_value(self)
+            }
 
             fn wrap(self) -> pipeline_call::Request {
                 pipeline_call::Request::$kind(self)
@@ -66,10 +89,10 @@ macro_rules! pipelined {
     };
 }
 
-pipelined!(v1::RangeRequest, v1::RangeResponse, Range, range);
-pipelined!(v1::PutRequest, v1::PutResponse, Put, put);
-pipelined!(v1::DeleteRequest, v1::DeleteResponse, Delete, delete);
-pipelined!(v1::TxnRequest, v1::TxnResponse, Txn, txn);
+pipelined!(v1::RangeRequest, v1::RangeResponse, Range, range, |_| true);
+pipelined!(v1::PutRequest, v1::PutResponse, Put, put, |put: &v1::PutRequest| put.prev_kv);
+pipelined!(v1::DeleteRequest, v1::DeleteResponse, Delete, delete, AnswerSize::is_large);
+pipelined!(v1::TxnRequest, v1::TxnResponse, Txn, txn, AnswerSize::is_large);
 
 /// The connection, deadline and token of one attempt.
 pub(crate) struct Transport {
@@ -90,20 +113,30 @@ impl Transport {
         request: Request<R>,
         pipelined: bool,
     ) -> Result<Response<R::Answer>, Status> {
+        let returns_value = request.get_ref().returns_value();
         let is_small = || request.get_ref().encoded_len() <= CALL_BYTES_MAX && !request.get_ref().is_large();
-        if !pipelined || !is_small() {
-            // Boxed so that it does not inflate the future of every pipelined call.
-            return Box::pin(R::send_unary(services::kv(self.channel), request)).await;
-        }
+        let has_one_pair = returns_value && !request.get_ref().is_large();
 
-        let mut call = self.join_stream(request.map(R::wrap));
-        let answer = call.outcome().await.ok_or_else(|| self.pipeline.not_sent())??;
-        let answer = R::unwrap(answer).map(Response::new);
-        answer.ok_or_else(|| Status::data_loss("the answer does not match the request type"))
+        let response = if pipelined && is_small() && !(returns_value && self.pipeline.receives_large_values())
+        {
+            let lane = if returns_value { &self.pipeline.reads } else { &self.pipeline.writes };
+            let mut call = self.join_stream(lane, request.map(R::wrap));
+            let answer = call.outcome().await.ok_or_else(|| self.pipeline.not_sent())??;
+            let answer = R::unwrap(answer).map(Response::new);
+            answer.ok_or_else(|| Status::data_loss("the answer does not match the request type"))?
+        } else {
+            // Boxed so that it does not inflate the future of every pipelined call.
+            Box::pin(R::send_unary(services::kv(self.channel), request)).await?
+        };
+
+        if has_one_pair {
+            self.pipeline.note_value(response.get_ref().encoded_len());
+        }
+        Ok(response)
     }
 
-    /// Sends a call on the connection's stream, or on a new one if that cannot take it.
-    fn join_stream(&self, request: Request<pipeline_call::Request>) -> PendingCall {
+    /// Sends a call on the lane's stream, or on a new one if that cannot take it.
+    fn join_stream(&self, lane: &Lane, request: Request<pipeline_call::Request>) -> PendingCall {
         let (metadata, _, request) = request.into_parts();
         let request_id = metadata.get(REQUEST_ID);
         let remaining = self.deadline.saturating_duration_since(Instant::now());
@@ -115,7 +148,7 @@ impl Transport {
         };
 
         let generation = self.token.as_ref().map(|token| token.generation);
-        let mut current = self.pipeline.current.lock();
+        let mut current = lane.lock();
         let usable = current.as_ref().filter(|it| it.generation >= generation && it.cluster == self.cluster);
         if let Some(pending) = usable.and_then(|current| current.stream.try_send(&mut call)) {
             return pending;
@@ -133,13 +166,21 @@ impl Transport {
     }
 }
 
-/// The pipeline of one connection. It opens a stream when one is needed.
+/// The pipeline of one connection. Each lane opens a stream when one is needed.
 pub(crate) struct Pipeline {
     address: String,
     /// The runtime that drives the connection. That of a caller may end or block while others need the stream.
     runtime: Handle,
-    current: Mutex<Option<CurrentStream>>,
+    reads: Lane,
+    writes: Lane,
+    /// The bytes that the connection has received.
+    received: Arc<AtomicU64>,
+    /// That count when a read last ended, or when none was waiting.
+    received_at_progress: AtomicU64,
+    large_value_at: Mutex<Option<Instant>>,
 }
+
+type Lane = Mutex<Option<CurrentStream>>;
 
 /// The newest stream, with the metadata that it keeps for all its calls.
 struct CurrentStream {
@@ -150,8 +191,37 @@ struct CurrentStream {
 }
 
 impl Pipeline {
-    pub fn new(address: String) -> Pipeline {
-        Pipeline { address, runtime: Handle::current(), current: Mutex::default() }
+    pub fn new(address: String, received: Arc<AtomicU64>) -> Pipeline {
+        Pipeline {
+            address,
+            runtime: Handle::current(),
+            reads: Lane::default(),
+            writes: Lane::default(),
+            received,
+            received_at_progress: AtomicU64::new(0),
+            large_value_at: Mutex::default(),
+        }
+    }
+
+    /// Records the size of a response to a read of one key.
+    fn note_value(&self, bytes: usize) {
+        self.received_at_progress.store(self.received.load(Relaxed), Relaxed);
+        if bytes >= LARGE_RESPONSE_BYTES {
+            *self.large_value_at.lock() = Some(Instant::now());
+        }
+    }
+
+    /// Whether a large value has arrived recently, or seems to be arriving on the stream of reads.
+    fn receives_large_values(&self) -> bool {
+        if self.large_value_at.lock().is_some_and(|at| at.elapsed() < SEPARATE_TIME) {
+            return true;
+        }
+
+        let received = self.received.load(Relaxed);
+        if self.reads.lock().as_ref().is_none_or(|current| current.stream.is_idle()) {
+            self.received_at_progress.store(received, Relaxed);
+        }
+        received.saturating_sub(self.received_at_progress.load(Relaxed)) >= LARGE_RESPONSE_BYTES as u64
     }
 
     /// Builds the status for a call that was never sent and can be retried.

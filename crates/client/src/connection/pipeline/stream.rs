@@ -77,6 +77,11 @@ impl Stream {
         Some(self.enqueue(&mut calls, std::mem::take(call)))
     }
 
+    /// Whether no call waits for a response.
+    pub fn is_idle(&self) -> bool {
+        self.0.lock().waiting.is_empty()
+    }
+
     fn enqueue(&self, calls: &mut Calls, mut call: v1::PipelineCall) -> PendingCall {
         let (sender, outcome) = oneshot::channel();
         calls.last_id += 1;
