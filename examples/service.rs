@@ -67,7 +67,8 @@ async fn serve(node: &Node, web: &str, leave: Arc<Notify>) -> Result<(), AnyErro
     let _server = node.serve().await?;
     node.ready().await?;
     let key = format!("services/{}", node.config().advertise_peer);
-    let _registration = node.register(key, web.to_owned()).ttl(TTL).await?;
+    // Writes can be slow while the other copies start.
+    let _registration = node.register(key, web.to_owned()).ttl(TTL).timeout(Duration::from_mins(5)).await?;
     let routes = Router::new()
         .route("/keys/{*key}", get(read).put(write).post(increment))
         .route("/readyz", get(async |State(node): State<Node>| probe(node.readyz().await)))

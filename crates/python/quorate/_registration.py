@@ -11,8 +11,8 @@ from ._requests import Data, Guard
 
 
 class BaseRegistration:
-    def __init__(self, store: _native.Store, key: Data, value: Data, ttl: float) -> None:
-        self._store, self._hold = store, store.register(key, value, ttl)
+    def __init__(self, store: _native.Store, key: Data, value: Data, ttl: float, timeout: float | None) -> None:
+        self._store, self._hold = store, store.register(key, value, ttl, timeout)
 
     @property
     def registered(self) -> bool:

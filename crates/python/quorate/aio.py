@@ -216,9 +216,12 @@ class Store(BaseStore[Lease, Lock, Leadership], _Updates, Async):
         """
         return Mirror(await wait(self._store.mirror(prefix, bytes_max, (consistency, None, None, "any"))))
 
-    async def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
-        """Puts a key that outlives this process by `ttl`. If it expires in an outage or is deleted, it is put again."""
-        registration = Registration(self._store, key, value, ttl)
+    async def register(self, key: Data, value: Data, *, ttl: float = 10, timeout: float | None = None) -> Registration:
+        """Puts a key that outlives this process by `ttl`. If it expires in an outage or is deleted, it is put again.
+
+        With `timeout`, the first put is tried for that many seconds, for example while the cluster starts.
+        """
+        registration = Registration(self._store, key, value, ttl, timeout)
         with registration._starting() as registered:
             await wait(registered)
         return registration

@@ -205,9 +205,17 @@ impl Keeper {
         key: Bytes,
         value: Bytes,
         ttl: Duration,
+        timeout: Option<Duration>,
     ) -> Result<(), CallError> {
-        let registering = RegisterRequest::new(&api, key, value).ttl(ttl).into_future();
-        let registration = Arc::new(self.unless_failed(registering).await??);
+        let mut request = RegisterRequest::new(&api, key, value).ttl(ttl);
+        if let Some(timeout) = timeout {
+            request = request.timeout(timeout);
+        }
+
+        // A caller that is interrupted must not leave the attempts running.
+        let registering = self.signals.stop.run_until_cancelled(request.into_future());
+        let registration = self.unless_failed(registering).await?.ok_or(CallError::Closed)?;
+        let registration = Arc::new(registration?);
         let published = registration.clone();
         self.publish((0, None), move || (if published.is_registered() { ttl } else { Duration::ZERO }, None));
         self.signals.stop.cancelled().await;

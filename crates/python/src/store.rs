@@ -483,10 +483,16 @@ impl Store {
         Ok(Hold::start(worker, progress_timeout.0, |keeper| either!(backend, |api| keeper.lease(api, ttl.0))))
     }
 
-    fn register(&self, key: Arg<Bytes>, value: Arg<Bytes>, ttl: Seconds) -> PyResult<Hold> {
+    fn register(
+        &self,
+        key: Arg<Bytes>,
+        value: Arg<Bytes>,
+        ttl: Seconds,
+        timeout: Arg<Option<Duration>>,
+    ) -> PyResult<Hold> {
         let (worker, backend) = self.backend()?;
         Ok(Hold::start(worker, None, |keeper| {
-            either!(backend, |api| keeper.register(api, key.0, value.0, ttl.0))
+            either!(backend, |api| keeper.register(api, key.0, value.0, ttl.0, timeout.0))
         }))
     }
 

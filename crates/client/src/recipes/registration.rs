@@ -5,7 +5,7 @@ use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Compare, Error, KeyRange, KeyValue, Op, OpResult, Put, Range, Txn};
-use tokio::task::JoinHandle;
+use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
@@ -40,10 +40,15 @@ pub struct Registration<A: Api> {
 }
 
 impl<A: Api> Registration<A> {
-    pub(crate) async fn start(api: &A, put: Put, ttl: Duration) -> Result<Self, Error> {
+    pub(crate) async fn start(
+        api: &A,
+        put: Put,
+        ttl: Duration,
+        timeout: Option<Duration>,
+    ) -> Result<Self, Error> {
         let current = Current::default();
         let stop = CancellationToken::new();
-        let task = RegisteredKey::start(erase(api), put, ttl, current.clone(), stop.clone()).await?;
+        let task = RegisteredKey::start(erase(api), put, ttl, timeout, current.clone(), stop.clone()).await?;
         Ok(Registration { current, stop: stop.drop_guard(), task, store: PhantomData })
     }
 
@@ -66,6 +71,23 @@ impl<A: Api> fmt::Debug for Registration<A> {
     }
 }
 
+/// A timeout that several calls share. Without one, each call has the usual timeout.
+#[derive(Clone, Copy)]
+struct TimeLimit {
+    began: Instant,
+    timeout: Option<Duration>,
+}
+
+impl TimeLimit {
+    fn left(self) -> Option<Duration> {
+        self.timeout.map(|timeout| timeout.saturating_sub(self.began.elapsed()))
+    }
+
+    fn options(self) -> CallOptions {
+        CallOptions { timeout: self.left(), ..CallOptions::default() }
+    }
+}
+
 /// The key of a [`Registration`], as its background task keeps it.
 struct RegisteredKey {
     put: Put,
@@ -79,13 +101,25 @@ impl RegisteredKey {
         api: AnyStore,
         put: Put,
         ttl: Duration,
+        timeout: Option<Duration>,
         current: Current,
         stop: CancellationToken,
     ) -> BoxFuture<'static, Result<JoinHandle<()>, Error>> {
         Box::pin(async move {
-            let lease = OwnedLease::grant(&api, ttl, CallOptions::default()).await?;
-            let mut key = RegisteredKey { put, lease, current };
-            key.put(&[]).await?;
+            let (limit, mut backoff) = (TimeLimit { began: Instant::now(), timeout }, Backoff::default());
+            let mut key = loop {
+                let error = match RegisteredKey::first_put(&api, put.clone(), ttl, &current, limit).await {
+                    Ok(key) => break key,
+                    Err(error) => error,
+                };
+
+                // A slow cluster can take longer than a call may, or than the lease lives.
+                let may_pass = error.is_outage(api.fails_over()) || matches!(error, Error::LeaseNotFound(_));
+                let Some(left) = limit.left().filter(|left| may_pass && !left.is_zero()) else {
+                    return Err(error);
+                };
+                tokio::time::timeout(left, backoff.pause(&api, &error)).await.map_err(|_| error)??;
+            };
 
             let task = tokio::spawn(async move {
                 let dismissed = dismissal(api.internals().holders);
@@ -103,21 +137,34 @@ impl RegisteredKey {
         })
     }
 
+    async fn first_put(
+        api: &AnyStore,
+        put: Put,
+        ttl: Duration,
+        current: &Current,
+        limit: TimeLimit,
+    ) -> Result<RegisteredKey, Error> {
+        let lease = OwnedLease::grant(api, ttl, limit.options()).await?;
+        let mut key = RegisteredKey { put, lease, current: current.clone() };
+        key.put(&[], limit).await?;
+        Ok(key)
+    }
+
     /// Puts the key if `compares` hold, and records whether the key is now this process's own.
-    async fn put(&mut self, compares: &[Compare]) -> Result<(), Error> {
+    async fn put(&mut self, compares: &[Compare], limit: TimeLimit) -> Result<(), Error> {
         // Both branches read the key, to find out whose it is.
         let api = self.lease.api().clone();
         let get = Op::Range(Range::new(KeyRange::key(self.put.key.clone())));
         let put = |lease| {
             let then_ops = vec![Op::Put(Put { lease, ..self.put.clone() }), get.clone()];
             let txn = Txn { compares: compares.to_vec(), then_ops, else_ops: vec![get.clone()] };
-            api.txn_with(txn, CallOptions::default())
+            api.txn_with(txn, limit.options())
         };
 
         // The lease may have expired during an outage. The key then gets a new one.
         let answer = match put(self.lease.id()).await {
             Err(Error::LeaseNotFound(_)) => {
-                self.lease = OwnedLease::grant(&api, self.lease.ttl(), CallOptions::default()).await?;
+                self.lease = OwnedLease::grant(&api, self.lease.ttl(), limit.options()).await?;
                 put(self.lease.id()).await?
             }
             answer => answer?,
@@ -162,7 +209,10 @@ impl RegisteredKey {
         let mut logged = None;
 
         loop {
-            let Err(error) = self.put(&[Compare::missing(self.put.key.clone())]).await else { return Ok(()) };
+            let no_limit = TimeLimit { began: Instant::now(), timeout: None };
+            let Err(error) = self.put(&[Compare::missing(self.put.key.clone())], no_limit).await else {
+                return Ok(());
+            };
 
             // Warn only when the reason changes.
             let previous = logged.replace(error.reason());
