@@ -202,6 +202,7 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
             // `bench` and `torture` spread their own connections over the members.
             if global.uses_endpoints {
                 global.endpoints = global.look_up_endpoints().await?;
+                global.check_cluster().await?;
             }
             command.run(&global, out).await
         }

@@ -49,6 +49,7 @@ pub mod recipes;
 pub mod requests;
 mod rpc;
 mod turns;
+mod variables;
 mod watch;
 #[doc(hidden)]
 pub mod zone;
@@ -88,7 +89,7 @@ pub use bytes::Bytes;
 #[doc(inline)]
 pub use quorate_common::pb;
 #[doc(hidden)]
-pub use quorate_common::{env, log_limit, tls};
+pub use quorate_common::{env, log_limit, text_file, tls};
 pub use quorate_types::*;
 
 use self::{
@@ -183,6 +184,7 @@ struct Inner {
 #[derive(Clone)]
 pub struct ClientBuilder {
     endpoints: Vec<String>,
+    cluster_id: Option<ClusterId>,
     timeout: Duration,
     connect_timeout: Duration,
     retry_budget: Option<u32>,
@@ -210,6 +212,7 @@ impl ClientBuilder {
     pub fn new<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> ClientBuilder {
         ClientBuilder {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
+            cluster_id: None,
             timeout: DEFAULT_TIMEOUT,
             connect_timeout: Duration::from_secs(1),
             retry_budget: None,
@@ -220,6 +223,16 @@ impl ClientBuilder {
             credentials: None,
             env: Env::real(),
         }
+    }
+
+    /// Uses only the cluster with this id, which every [`Header`] has. Endpoints of other clusters are skipped, and calls
+    /// fail with [`Error::WrongCluster`] if no other is left. A restored cluster has a new id.
+    ///
+    /// By default, the client keeps to the cluster that responds first. If another cluster has taken over one of the
+    /// addresses, that can be the wrong one, where a lock is free although someone holds it.
+    pub fn cluster_id(mut self, id: impl Into<Option<ClusterId>>) -> ClientBuilder {
+        self.cluster_id = id.into();
+        self
     }
 
     /// Sets the timeout for calls that do not specify their own. It includes all retries. Default: 5 s.
@@ -329,6 +342,9 @@ impl ClientBuilder {
         if unique.is_empty() {
             return Err(Error::Invalid("no endpoints specified".into()));
         }
+        if self.cluster_id == Some(0) {
+            return Err(Error::Invalid("no cluster has the id 0".into()));
+        }
         if unique.len() > ENDPOINTS_MAX {
             return Err(Error::too_large(Limit::Endpoints, ENDPOINTS_MAX, unique.len()));
         }
@@ -361,7 +377,9 @@ impl ClientBuilder {
             has_several_endpoints: addresses.len() > 1 || !names.is_empty(),
             srv_names: names.into_iter().map(|name| (name, Mutex::default())).collect(),
             found_silent: Arc::default(),
-            view: Mutex::new(ClusterView::new(addresses, start).confined(self.is_confined)),
+            view: Mutex::new(
+                ClusterView::new(addresses, start).confined(self.is_confined).of_cluster(self.cluster_id),
+            ),
             refreshed: Mutex::new(Instant::now()),
             measured: Mutex::default(),
             settings: self,

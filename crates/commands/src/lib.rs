@@ -32,7 +32,6 @@ pub mod quorum;
 mod revisions;
 pub mod signals;
 mod source;
-pub mod text_file;
 pub mod times;
 mod transfer;
 mod txn;
@@ -59,6 +58,7 @@ pub use self::{
     lock::{health::run_health_check, job::watchdog, since::times_of_entries},
     source::Source,
 };
+pub use quorate_client::text_file;
 
 impl ClientCommand {
     /// Runs the command, prints its answer to `out`, and returns the exit code.
@@ -94,7 +94,7 @@ impl ClientCommand {
                 Self::Lease(command) => lease::run(context, command).await,
                 Self::Lock(args) => lock::lock(context, args).await,
                 Self::Elect(args) => lock::elect(context, args).await,
-                Self::Observe { name, after, cluster } => lock::observe(context, name, after, cluster).await,
+                Self::Observe { name, after } => lock::observe(context, name, after).await,
                 Self::Scan(args) => kv::scan(context, args).await,
                 Self::Compact { revision } => kv::compact(context, revision).await,
                 Self::Import(args) => import::run(context, args).await,

@@ -15,7 +15,7 @@ use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
     Context, Failure,
-    args::{ClusterArgs, OutputForm, WatchArgs},
+    args::{OutputForm, WatchArgs},
     credentials::withhold,
     hint, note,
     output::{self, EventObject, ProgressObject},
@@ -38,12 +38,8 @@ pub(super) async fn watch(context: &mut Context<'_>, args: WatchArgs) -> Result<
         progress_interval: args.progress,
         ..Watch::new(args.keys.range())
     };
-    let start = async {
-        args.cluster.check(context).await?;
-        context.client.watch_with(watch).await
-    };
     let updates = tokio::select! {
-        updates = start => updates.map_err(failure)?,
+        updates = context.client.watch_with(watch) => updates.map_err(failure)?,
         _ = signals.next() => return Ok(ExitCode::SUCCESS),
     };
     if context.global.output == OutputForm::Table && args.command.is_empty() {
@@ -85,19 +81,6 @@ async fn follow(
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-impl ClusterArgs {
-    /// Fails if the endpoints lead to another cluster. Otherwise the client is bound to this one from now on.
-    pub(crate) async fn check(&self, context: &Context<'_>) -> Result<(), Error> {
-        let Some(wanted) = self.cluster_id else { return Ok(()) };
-        match context.client.members(context.options()).await?.header.unwrap_or_default().cluster_id {
-            found if found == wanted => Ok(()),
-            found => Err(Error::WrongCluster(format!(
-                "this is cluster {found}, but --cluster-id is {wanted}: start again without the stored revision"
-            ))),
-        }
-    }
 }
 
 /// Names the likely cause of a start in the future, which a retry does not cure.

@@ -17,4 +17,6 @@ pub mod paths;
 pub mod pb;
 #[doc(hidden)]
 pub mod task;
+#[doc(hidden)]
+pub mod text_file;
 pub mod tls;

@@ -15,6 +15,8 @@ from ._stream import Stream
 
 _LOCAL_CLUSTER = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
 
+type _Secret = str | Callable[[], str]
+
 
 @dataclass(frozen=True)
 class Tls:
@@ -35,6 +37,7 @@ class BaseClient(PerProcess):
         self,
         endpoints: str | Iterable[str] | None = None,
         *,
+        cluster_id: int | None = None,
         timeout: float = 5,
         tls: Tls | None = None,
         user: str | None = None,
@@ -43,13 +46,13 @@ class BaseClient(PerProcess):
     ) -> None:
         """Creates a client, which connects at its first request.
 
-        Without `endpoints`, it reads `QUORATE_ENDPOINTS`, `QUORATE_CLIENT_TLS_CA`, `QUORATE_CLIENT_TLS_CERT`,
-        `QUORATE_CLIENT_TLS_KEY`, `QUORATE_USER` and `QUORATE_PASSWORD`.
+        Without `endpoints`, it reads the variables of the commands: `QUORATE_ENDPOINTS`, `QUORATE_CLUSTER_ID`,
+        `QUORATE_CLIENT_TLS_CA`, `QUORATE_CLIENT_TLS_CERT`, `QUORATE_CLIENT_TLS_KEY`, `QUORATE_USER`, `QUORATE_PASSWORD`,
+        `QUORATE_PASSWORD_FILE`, `QUORATE_TOKEN` and `QUORATE_TOKEN_FILE`. Other arguments take precedence over them.
 
         Args:
             endpoints: The members, as `host:port,host:port` or a list. `srv:NAME` stands for the SRV records of a name.
-                If this is omitted, the `QUORATE_*` variables supply the endpoints, and the defaults for `tls`, `user`
-                and `password`.
+            cluster_id: The only cluster to use. By default, the client keeps to the one that responds first.
             timeout: The seconds for a request that sets none, with all its retries.
             password: A function is called now, and on another thread whenever the cluster refuses its result.
             token: Replaces `user` and `password`. It can be a function too.
@@ -57,16 +60,47 @@ class BaseClient(PerProcess):
         if endpoints is None:
             endpoints = os.getenv("QUORATE_ENDPOINTS") or _LOCAL_CLUSTER
             tls = tls or tls_from(os.getenv)
+            cluster_id = _cluster_id_from_env() if cluster_id is None else cluster_id
             if token is None:
-                user = user or os.getenv("QUORATE_USER") or None
-                password = password or (os.getenv("QUORATE_PASSWORD") if user else None)
+                user, password, token = _login_from_env(user, password)
+        if cluster_id is not None and not 0 < cluster_id < 2**64:
+            raise create("invalid", f"no cluster has the id {cluster_id}")
         if (user is None) != (password is None) or (user is not None and token is not None):
             raise create("invalid", "a login needs either both user and password, or only a token")
         secret = token if password is None else password
         addresses = [endpoints] if isinstance(endpoints, str) else list(endpoints)
         # A forked child connects again, perhaps in another working directory.
         files = None if tls is None else (_absolute(tls.ca), _absolute(tls.cert), _absolute(tls.key))
-        self._open(partial(_connect, addresses, timeout, files, user, secret))
+        self._open(partial(_connect, addresses, cluster_id, timeout, files, user, secret))
+
+
+def _cluster_id_from_env() -> int | None:
+    text = os.getenv("QUORATE_CLUSTER_ID", "").strip().strip("\"'")
+    if text and not text.isdecimal():
+        raise create("invalid", "QUORATE_CLUSTER_ID: it must be a decimal number")
+    return int(text) if text else None
+
+
+def _login_from_env(user: str | None, password: _Secret | None) -> tuple[str | None, _Secret | None, _Secret | None]:
+    """Returns the user, the password and the token."""
+    name = user or os.getenv("QUORATE_USER")
+    if not name:
+        token = _secret_from_env("QUORATE_TOKEN", str.strip)
+        if token is None and os.getenv("QUORATE_PASSWORD_FILE"):
+            raise create("invalid", "QUORATE_PASSWORD_FILE: it needs QUORATE_USER")
+        return None, password, token
+
+    password = password or _secret_from_env("QUORATE_PASSWORD", lambda text: text.strip("\r\n"))
+    if password is None and not user and ":" in name:
+        name, password = name.split(":", 1)
+    return name, password, None
+
+
+def _secret_from_env(variable: str, tidy: Callable[[str], str]) -> _Secret | None:
+    """A file takes precedence. It is returned as a function, so that it is read again when its secret is refused."""
+    if file := _absolute(os.getenv(f"{variable}_FILE", "")):
+        return lambda: tidy(Store.read_secret(f"{variable}_FILE", file))
+    return tidy(os.getenv(variable, "")) or None
 
 
 def _absolute(file: str | os.PathLike[str]) -> str:
@@ -77,6 +111,7 @@ def _absolute(file: str | os.PathLike[str]) -> str:
 
 def _connect(
     endpoints: list[str],
+    cluster_id: int | None,
     timeout: float,
     files: tuple[str, str, str] | None,
     user: str | None,
@@ -84,7 +119,7 @@ def _connect(
 ) -> Store:
     store = new_store()
     first_secret = secret() if callable(secret) else secret
-    if requests := store.connect(endpoints, timeout, files, user, first_secret, callable(secret)):
+    if requests := store.connect(endpoints, cluster_id, timeout, files, (user, first_secret), callable(secret)):
         Thread(target=_reload, args=(Stream(requests), secret), name="quorate-secret", daemon=True).start()
     return store
 

@@ -63,12 +63,14 @@ class Store:
     def connect(
         self,
         endpoints: list[str],
+        cluster_id: int | None,
         timeout: float,
         tls: tuple[str, str, str] | None,
-        user: str | None,
-        secret: str | None,
+        login: tuple[str | None, str | None],
         reloads: bool,
     ) -> Feed[SecretRequest] | None: ...
+    @staticmethod
+    def read_secret(variable: str, path: str) -> str: ...
     def start_member(self, settings: str) -> Call[tuple[int, str | None]]: ...
     def share_member(self, settings: str) -> Call[tuple[int, str | None]]: ...
     def share_member_of(self, parent: Store) -> None: ...

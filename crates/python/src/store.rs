@@ -17,7 +17,7 @@ use quorate::{
     recipes::{LockOptions, Recipes, election, leave},
     requests::{PutRequest, WatchRequest},
 };
-use quorate_client::api::Api;
+use quorate_client::{api::Api, text_file};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -168,17 +168,18 @@ impl Store {
         self.descriptors.get().map_or(Ok(()), MemberDescriptors::let_go)
     }
 
-    /// Makes this store a client of `endpoints`. `secret` is the password of `user`, or else a token. If the secret
+    /// Makes this store a client of `endpoints`. `login` is a user and its password, or only a token. If the secret
     /// `reloads`, the returned feed asks for new ones.
     fn connect(
         &self,
         endpoints: Vec<String>,
+        cluster_id: Option<u64>,
         timeout: Seconds,
         tls: Option<(PathBuf, PathBuf, PathBuf)>,
-        user: Option<String>,
-        secret: Option<String>,
+        login: (Option<String>, Option<String>),
         reloads: bool,
     ) -> PyResult<Option<Feed>> {
+        let (user, secret) = login;
         let (worker, opened) = self.local.get()?;
         let credentials = secret.map(|secret| match user {
             Some(user) => Credentials::password(user, secret),
@@ -191,11 +192,19 @@ impl Store {
         let tls = tls.map(|(ca, cert, key)| TlsFiles { ca, cert, key });
         let build = || {
             let builder = ClientBuilder::new(endpoints).timeout(timeout.0).tls(tls).credentials(credentials);
-            builder.build()
+            builder.cluster_id(cluster_id).build()
         };
         let client = worker.within(build).map_err(CallError::from)?;
         *opened.lock() = Opened::Client(client);
         Ok(requests)
+    }
+
+    /// Reads a password or a token from a file, as the commands do. `variable` names the file in an error.
+    #[staticmethod]
+    fn read_secret(variable: &str, path: PathBuf) -> PyResult<String> {
+        let secret = text_file::read(&path).and_then(|text| text_file::single_line(&text));
+        let invalid = |why| CallError::from(Error::Invalid(format!("{variable} {}: {why}", path.display())));
+        Ok(secret.map_err(invalid)?.expose().to_owned())
     }
 
     /// Answers with the member's id, and the address on which it serves clients.

@@ -25,8 +25,10 @@ fn accepts(command: &str, option: &str) -> bool {
         "check" | "recover" | "reset-root" | "run-locked" | "set-aside" => option == "output",
         "cluster" => option == "output" || for_login,
         "playground" => option == "output",
-        "console" => matches!(option, "endpoints" | "output" | "timeout") || for_tls || for_login,
-        "torture" => matches!(option, "endpoints" | "output") || for_tls || for_login,
+        "console" => {
+            matches!(option, "endpoints" | "cluster_id" | "output" | "timeout") || for_tls || for_login
+        }
+        "torture" => matches!(option, "endpoints" | "cluster_id" | "output") || for_tls || for_login,
         "bench" => !for_single_calls,
         "get" | "scan" | "backup" => true,
         "user" | "role" | "auth" => !for_reads && option != "evidence",

@@ -17,7 +17,8 @@ fn the_clap_definition_is_valid() {
 fn every_listed_option_exists() {
     let options = options(&Cli::command());
     let ids: Vec<_> = options.iter().map(|arg| arg.get_id().as_str()).collect();
-    let named = ["endpoints", "consistency", "max_age", "min_revision", "route", "timeout", "output"];
+    let named =
+        ["endpoints", "cluster_id", "consistency", "max_age", "min_revision", "route", "timeout", "output"];
     let identity = ["tls_ca", "tls_cert", "tls_key", "user", "password_file", "token_file"];
     assert_eq!(ids, [&named[..], &["evidence", "request_id"], &identity].concat());
 }

@@ -47,6 +47,7 @@ pub(super) async fn run(mut args: RunArgs, kept: Option<&ClusterDir>) -> Result<
     let mut command = Command::new(&args.command[0]);
     command.args(&args.command[1..]).env(DIR_VARIABLE, dir.path());
     launcher::connect_client(&mut command, &cluster.settings.endpoints(), cluster.client_tls());
+    command.env_remove(launcher::CLUSTER_ID_VARIABLE);
     let not_run = |source| ClusterError::Command { program: args.command[0].clone().into(), source };
     let child = sweeper.spawn(command).map_err(not_run)?;
     let status =

@@ -148,3 +148,37 @@ async fn evidence_is_displayed_in_one_line() -> Result<(), Error> {
     assert_eq!(evidence.to_string(), "eventual read by member 1 (leader)");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_get_beyond_the_size_of_a_response_has_the_value_that_it_saw() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let large = vec![b'x'; 1 << 20];
+    for key in ["1", "2", "3", "4", "kept", "replaced", "deleted"] {
+        store
+            .put(key, if key.len() == 1 { large.clone() } else { [key.as_bytes(), &large].concat() })
+            .await?;
+    }
+
+    // The first four gets fill the response.
+    let get = Op::get;
+    let ops = [
+        [get("1"), get("2"), get("3"), get("4"), get("kept"), get("missing")],
+        [
+            get("replaced"),
+            Op::put("replaced", "new"),
+            get("replaced"),
+            get("deleted"),
+            Op::delete("deleted"),
+            get("deleted"),
+        ],
+    ];
+    let answer = ops.into_iter().flatten().fold(store.txn(), |txn, op| txn.then(op)).await?;
+
+    let seen = answer.result.results[4..].iter().filter_map(|result| match result {
+        quorate::OpResult::Range(range) => Some(range.kvs.first().map(|kv| kv.value.slice(..3))),
+        _ => None,
+    });
+    let expected = [Some("kep"), None, Some("rep"), Some("new"), Some("del"), None];
+    assert_eq!(Vec::from_iter(seen), expected.map(|value| value.map(quorate::Bytes::from)));
+    Ok(())
+}

@@ -217,7 +217,7 @@ impl Client {
     /// Refreshes the member list in the background if it is stale.
     pub(crate) fn refresh_if_old(&self) {
         // A connection that was opened for a login has not brought the list.
-        let is_first = self.view().cluster().is_some() && !self.inner.has_listed.swap(true, Relaxed);
+        let is_first = self.view().has_met_cluster() && !self.inner.has_listed.swap(true, Relaxed);
         if is_first || self.refresh_due(MEMBERS_AGE_MAX) {
             let client = self.clone();
             // Failures are harmless: the next call refreshes the list if a member is unresponsive.

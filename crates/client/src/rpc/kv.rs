@@ -40,7 +40,7 @@ impl KvApi for Client {
 
             let mut plan = client.plan_read(consistency, request.is_large(), options)?;
             // Scripts test a member with a single read, and give it as the only endpoint.
-            plan.keeps_to_endpoints = plan.route == Route::Any && client.view().cluster().is_none();
+            plan.keeps_to_endpoints = plan.route == Route::Any && !client.view().has_met_cluster();
 
             let seen = client.view().revision();
             let in_flight = client.kv_call_started();

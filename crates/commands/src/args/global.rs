@@ -13,11 +13,15 @@ use quorate_client::{
     ClientBuilder, Credentials, TlsFiles,
     env::{CONNECT_TIMEOUT, Tcp, check_srv_name, resolve_within, srv_name},
 };
-use quorate_types::{Consistency, Error, Level, Revision, Route, Secret, input::Address};
+use quorate_types::{
+    CallOptions, ClusterId, Consistency, Error, Level, Revision, Route, Secret,
+    input::{Address, unquote},
+};
 
 use super::parsers::{level, positive_duration};
 use crate::{
     credentials::{PASSWORD, TOKEN, USER_VARIABLE},
+    launcher::CLUSTER_ID_VARIABLE,
     note,
     output::shell_word,
 };
@@ -32,6 +36,10 @@ pub struct GlobalArgs {
     #[arg(default_value = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403")]
     #[arg(hide_default_value = true, hide_env = true)]
     pub endpoints: Vec<String>,
+    /// Use only this cluster [env: QUORATE_CLUSTER_ID]
+    #[arg(long, global = true, env = CLUSTER_ID_VARIABLE, hide_env = true, value_name = "ID")]
+    #[arg(value_parser = cluster_id, default_value = "", hide_default_value = true)]
+    cluster_id: GivenCluster,
     /// True if the command connects to the endpoints.
     #[arg(skip)]
     pub uses_endpoints: bool,
@@ -94,10 +102,45 @@ pub struct GlobalArgs {
     credentials: OnceLock<Option<Credentials>>,
 }
 
+/// The value of `--cluster-id`. An empty variable gives none.
+#[derive(Clone, Copy, Debug)]
+struct GivenCluster(Option<ClusterId>);
+
+fn cluster_id(text: &str) -> Result<GivenCluster, &'static str> {
+    match unquote(text) {
+        "" => Ok(GivenCluster(None)),
+        id => match id.parse() {
+            Ok(id @ 1..) => Ok(GivenCluster(Some(id))),
+            _ => Err("expected the decimal `cluster_id` from the header of JSON output"),
+        },
+    }
+}
+
 /// Default for `--max-age`.
 const MAX_AGE_DEFAULT: Duration = Duration::from_millis(500);
 
 impl GlobalArgs {
+    /// Returns the only cluster that the command may use, if it was given one.
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        self.cluster_id.0
+    }
+
+    /// Fails if an endpoint leads to another cluster than the given one. This is for a command that opens connections
+    /// without [`GlobalArgs::client`].
+    ///
+    /// # Errors
+    /// `WrongCluster`, or those of [`GlobalArgs::client`].
+    pub async fn check_cluster(&self) -> Result<(), Error> {
+        if self.cluster_id().is_none() {
+            return Ok(());
+        }
+
+        let client = self.client()?.build()?;
+        let statuses = self.endpoints.iter().map(|endpoint| client.status(endpoint, CallOptions::default()));
+        let mut errors = join_all(statuses).await.into_iter().filter_map(Result::err);
+        errors.find(|error| matches!(error, Error::WrongCluster(_))).map_or(Ok(()), Err)
+    }
+
     /// Returns the level and route of a read.
     ///
     /// # Errors
@@ -171,12 +214,13 @@ impl GlobalArgs {
         Ok(found)
     }
 
-    /// Returns a client with the endpoints, the timeout, the TLS files and the credentials.
+    /// Returns a client with the endpoints, the cluster's id, the timeout, the TLS files and the credentials.
     ///
     /// # Errors
     /// The same as for [`GlobalArgs::credentials`].
     pub fn client(&self) -> Result<ClientBuilder, Error> {
-        let client = ClientBuilder::new(self.endpoints.clone()).timeout(self.timeout);
+        let client =
+            ClientBuilder::new(self.endpoints.clone()).cluster_id(self.cluster_id()).timeout(self.timeout);
         // A long timeout is how users allow for a slow network.
         let client = client.connect_timeout((self.timeout / 10).clamp(CONNECT_TIMEOUT, CONNECT_TIMEOUT * 5));
         Ok(client.tls(self.tls()).credentials(self.credentials()?))
@@ -219,6 +263,7 @@ impl GlobalArgs {
         if !self.endpoints_defaulted {
             options.push(option("endpoints", self.endpoints.join(",").as_bytes()));
         }
+        options.extend(self.cluster_id().map(|id| format!("--cluster-id {id}")));
 
         // The password can follow the name, after a colon.
         let user = self.user.as_ref().and_then(|user| user.expose().split(':').next());

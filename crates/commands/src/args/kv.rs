@@ -176,8 +176,6 @@ pub struct WatchArgs {
     /// First revision to report, at most the cluster's next one; 0 reports only new changes.
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub from_revision: Revision,
-    #[command(flatten)]
-    pub cluster: ClusterArgs,
     /// Include the previous key-value pair, unless it has been compacted.
     #[arg(long)]
     pub prev_kv: bool,
@@ -202,12 +200,4 @@ pub struct WatchArgs {
     /// Command to run for each event instead of printing it. Events are handled one at a time.
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
-}
-
-/// Names the cluster to which a stored revision belongs.
-#[derive(Debug, Args)]
-pub struct ClusterArgs {
-    /// Fail in any other cluster, such as a rebuilt one. ID is the `cluster_id` in the header of JSON output.
-    #[arg(long, value_name = "ID")]
-    pub cluster_id: Option<quorate_types::ClusterId>,
 }

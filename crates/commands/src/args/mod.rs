@@ -80,9 +80,6 @@ pub enum ClientCommand {
         /// Print only changes after this revision; 0 starts with the current leader.
         #[arg(long, default_value_t = 0, value_name = "REVISION")]
         after: Revision,
-        /// The cluster to which that revision belongs.
-        #[command(flatten)]
-        cluster: ClusterArgs,
     },
     /// Discard the history of keys before a revision.
     #[command(after_help = help::COMPACT)]

@@ -7,7 +7,7 @@ use std::{convert::identity, env, ffi::OsStr, io, os::unix::ffi::OsStrExt, path:
 use quorate_client::Credentials;
 use quorate_types::{Error, Secret};
 
-use crate::text_file;
+use crate::text_file::{self, single_line};
 
 /// The longest password or token on standard input. A longer line was sent by mistake.
 const LINE_BYTES_MAX: usize = 4096;
@@ -138,31 +138,4 @@ fn line_of_stdin() -> io::Result<Vec<u8>> {
         line.extend(byte);
     }
     Ok(line)
-}
-
-/// Removes the blank lines around a secret. Spaces may be part of it.
-fn single_line(text: &str) -> Result<Secret, String> {
-    let mut lines = text.lines().filter(|line| !line.trim().is_empty());
-    match (lines.next(), lines.next()) {
-        (None, _) => Err("it is empty".into()),
-        (Some(line), None) => Ok(line.into()),
-        (Some(_), Some(_)) => Err("it has several lines: leave only the secret itself".into()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_secret_keeps_its_spaces_and_loses_what_an_editor_adds() {
-        let read = |bytes: &[u8]| text_file::decode(bytes).and_then(|text| single_line(&text));
-        for saved in
-            [&b" a b"[..], b" a b\n", b" a b\r\n \r\n", b"\xef\xbb\xbf a b\n", b"\xff\xfe \0a\0 \0b\0"]
-        {
-            assert_eq!(read(saved), Ok(" a b".into()), "{}", saved.escape_ascii());
-        }
-        assert_eq!(read(b"\n"), Err("it is empty".into()));
-        assert!(read(b"user\nsesame\n").is_err_and(|why| why.contains("several") && !why.contains("sesame")));
-    }
 }

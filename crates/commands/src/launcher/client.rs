@@ -8,6 +8,9 @@ use quorate_client::TlsFiles;
 pub const TLS_VARIABLES: [&str; 3] =
     ["QUORATE_CLIENT_TLS_CA", "QUORATE_CLIENT_TLS_CERT", "QUORATE_CLIENT_TLS_KEY"];
 
+/// The variable that names the only cluster that a client may use.
+pub const CLUSTER_ID_VARIABLE: &str = "QUORATE_CLUSTER_ID";
+
 /// Returns the names and values of the variables that a client needs.
 pub fn client_variables(endpoints: &[String], tls: Option<TlsFiles>) -> Vec<(&'static str, String)> {
     let files = tls.into_iter().flat_map(|TlsFiles { ca, cert, key }| [ca, cert, key]);

@@ -20,7 +20,7 @@ pub use quorate_platform::ports;
 pub use self::{
     bootstrap::{Addrs, Bootstrap, ignored_variables},
     certificates::Certificates,
-    client::{TLS_VARIABLES, client_variables, connect_client},
+    client::{CLUSTER_ID_VARIABLE, TLS_VARIABLES, client_variables, connect_client},
     group::Group,
     member_dir::MemberDir,
     process::{Process, peak_mib},

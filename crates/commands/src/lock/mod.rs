@@ -37,7 +37,7 @@ use self::{
 };
 use super::{
     Context, Failure,
-    args::{ClusterArgs, ElectArgs, HoldArgs, LockArgs, LockCommand, OutputForm},
+    args::{ElectArgs, HoldArgs, LockArgs, LockCommand, OutputForm},
     hint, note,
     output::{self, AnswerObject, LeaderObject, LockQueueObject},
     quorum,
@@ -143,9 +143,7 @@ pub(super) async fn observe(
     context: &mut Context<'_>,
     name: OsString,
     after: Revision,
-    cluster: ClusterArgs,
 ) -> Result<ExitCode, Failure> {
-    cluster.check(context).await?;
     let mut signals = Signals::new()?;
     let name = name.into_vec().into();
     let mut leaders = election::observe(&context.client, &name, after, context.options()).await?;

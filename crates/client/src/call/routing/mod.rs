@@ -78,8 +78,10 @@ pub(crate) struct ClusterView {
     /// The newest revision that an `eventual` read has returned.
     eventual_revision: u64,
     hedge_budgets: [HedgeBudget; Work::COUNT],
-    /// The id of the cluster that responded first.
+    /// The id that the client was given, or else that of the cluster that responded first.
     cluster: Option<u64>,
+    /// Whether a member of that cluster has responded.
+    has_met_cluster: bool,
     leader: Option<NodeId>,
     /// Whether `leader` comes from an error. Errors carry no term, so that leader's term may be newer than
     /// `term`.
@@ -101,6 +103,14 @@ impl ClusterView {
 
     pub fn confined(self, is_confined: bool) -> ClusterView {
         ClusterView { is_confined, ..self }
+    }
+
+    pub fn of_cluster(self, cluster: Option<u64>) -> ClusterView {
+        ClusterView { cluster, ..self }
+    }
+
+    pub fn has_met_cluster(&self) -> bool {
+        self.has_met_cluster
     }
 
     pub fn revision(&self) -> u64 {
@@ -156,7 +166,7 @@ impl ClusterView {
         is_news
     }
 
-    /// The cluster that this client belongs to, once a member has responded.
+    /// The cluster that this client belongs to, if it was given one or a member has responded.
     pub fn cluster(&self) -> Option<u64> {
         self.cluster
     }
@@ -350,6 +360,7 @@ impl ClusterView {
 
         let known = *self.cluster.get_or_insert(cluster);
         if cluster == known {
+            self.has_met_cluster = true;
             return Ok(());
         }
 

@@ -3,7 +3,7 @@
 use std::{convert::identity, ffi::OsString, future::pending, path::Path, time::Duration};
 
 use quorate_client::{Client, ClientBuilder, Credentials, TlsFiles, recipes::lock::entry_gone};
-use quorate_types::{Error, Guard, Revision};
+use quorate_types::{ClusterId, Error, Guard, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -18,6 +18,7 @@ pub(super) struct LockWatcher {
     owner_key: Vec<u8>,
     fencing_token: Revision,
     endpoints: Vec<String>,
+    cluster_id: Option<ClusterId>,
     timeout: Duration,
     tls_files: Option<[OsString; 3]>,
     login: Option<(String, String)>,
@@ -36,6 +37,7 @@ impl LockWatcher {
             owner_key: guard.owner_key.into(),
             fencing_token: guard.fencing_token,
             endpoints: global.endpoints.clone(),
+            cluster_id: global.cluster_id(),
             timeout: global.timeout,
             tls_files: global.tls().map(|TlsFiles { ca, cert, key }| [ca, cert, key].map(Into::into)),
             login: login.map(|(user, password)| (user.to_owned(), password.expose().to_owned())),
@@ -64,6 +66,7 @@ impl LockWatcher {
     fn client(&self) -> Result<Client, Error> {
         let files = self.tls_files.clone().map(|files| files.map(Into::into));
         ClientBuilder::new(self.endpoints.clone())
+            .cluster_id(self.cluster_id)
             .timeout(self.timeout)
             .tls(files.map(|[ca, cert, key]| TlsFiles { ca, cert, key }))
             .credentials(self.credentials())

@@ -53,7 +53,7 @@ use crate::credentials::{is_secret, withhold};
 use crate::{
     Failure,
     args::{GlobalArgs, GuardLockedArgs, HoldArgs, RunLockedArgs},
-    launcher::client_variables,
+    launcher::{CLUSTER_ID_VARIABLE, client_variables},
     lock::hold_end::Notice,
     note,
     signals::Signals,
@@ -99,6 +99,7 @@ impl Watched {
             .env("QUORATE_LOCK_KEY", OsStr::from_bytes(guard.owner_key()))
             .env("QUORATE_FENCING_TOKEN", guard.token().to_string())
             .envs(client_variables(&global.endpoints, global.tls()))
+            .envs(global.cluster_id().map(|id| (CLUSTER_ID_VARIABLE, id.to_string())))
             .env(&marker, "1")
             .spawn()?;
         drop(start_rx);

@@ -6,7 +6,10 @@
 use std::{borrow::Cow, path::Path};
 
 use encoding_rs::UTF_8;
-use quorate_types::input::text::{archive, read_bytes};
+use quorate_types::{
+    Secret,
+    input::text::{archive, read_bytes},
+};
 
 /// Reads a text file.
 ///
@@ -31,7 +34,10 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
 }
 
 /// Decodes a text in a format in which a CR can be data.
-pub(crate) fn decode_keeping_line_ends(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
+///
+/// # Errors
+/// The same as for [`decode`].
+pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     if let Some(archive) = archive(bytes) {
         return Err(format!("expected text, found {archive}"));
     }
@@ -46,6 +52,19 @@ pub(crate) fn decode_keeping_line_ends(bytes: &[u8]) -> Result<Cow<'_, str>, Str
         ));
     }
     Ok(text)
+}
+
+/// Removes the blank lines around a secret. Spaces may be part of it.
+///
+/// # Errors
+/// Fails unless exactly one line is left. The message never has the text.
+pub fn single_line(text: &str) -> Result<Secret, String> {
+    let mut lines = text.lines().filter(|line| !line.trim().is_empty());
+    match (lines.next(), lines.next()) {
+        (None, _) => Err("it is empty".into()),
+        (Some(line), None) => Ok(line.into()),
+        (Some(_), Some(_)) => Err("it has several lines: leave only the secret itself".into()),
+    }
 }
 
 #[cfg(test)]
@@ -65,6 +84,18 @@ mod tests {
                 assert_eq!(decode(&saved).as_deref(), Ok(meant));
             }
         }
+    }
+
+    #[test]
+    fn a_secret_keeps_its_spaces_and_loses_what_an_editor_adds() {
+        let read = |bytes: &[u8]| decode(bytes).and_then(|text| single_line(&text));
+        for saved in
+            [&b" a b"[..], b" a b\n", b" a b\r\n \r\n", b"\xef\xbb\xbf a b\n", b"\xff\xfe \0a\0 \0b\0"]
+        {
+            assert_eq!(read(saved), Ok(" a b".into()), "{}", saved.escape_ascii());
+        }
+        assert_eq!(read(b"\n"), Err("it is empty".into()));
+        assert!(read(b"user\nsesame\n").is_err_and(|why| why.contains("several") && !why.contains("sesame")));
     }
 
     #[test]
