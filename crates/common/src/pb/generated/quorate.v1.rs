@@ -6143,8 +6143,10 @@ pub mod lock_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Queues for the lock and reports the position until the lock is granted. If the stream ends
-        /// earlier, or its member fails, the session leaves the queue, unless a retry relies on the entry.
+        /// Queues for the lock and reports the position until the lock is granted. If the deadline passes,
+        /// the session leaves the queue. If the stream is cancelled or breaks, or its member restarts or fails,
+        /// the session leaves after about 3 s, unless it has called again: that call takes over its place.
+        /// To leave at once, delete `owner_key`, or close the session.
         /// The member repeats `queued` every second. After a few seconds of silence it is paused or cut off:
         /// call another member with the same session, and then cancel this call, to keep the place in the queue.
         pub async fn acquire(
@@ -6259,8 +6261,10 @@ pub mod lock_server {
             >
             + std::marker::Send
             + 'static;
-        /// Queues for the lock and reports the position until the lock is granted. If the stream ends
-        /// earlier, or its member fails, the session leaves the queue, unless a retry relies on the entry.
+        /// Queues for the lock and reports the position until the lock is granted. If the deadline passes,
+        /// the session leaves the queue. If the stream is cancelled or breaks, or its member restarts or fails,
+        /// the session leaves after about 3 s, unless it has called again: that call takes over its place.
+        /// To leave at once, delete `owner_key`, or close the session.
         /// The member repeats `queued` every second. After a few seconds of silence it is paused or cut off:
         /// call another member with the same session, and then cancel this call, to keep the place in the queue.
         async fn acquire(
@@ -6681,8 +6685,8 @@ pub mod election_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Queues as a candidate and reports the position until the candidate is elected. If the stream
-        /// ends earlier, the candidacy is withdrawn. Like Lock.Acquire, it repeats `queued` every second.
+        /// Queues as a candidate and reports the position until the candidate is elected. It repeats
+        /// `queued`, and keeps or leaves its place, in the same way as Lock.Acquire.
         pub async fn campaign(
             &mut self,
             request: impl tonic::IntoRequest<super::CampaignRequest>,
@@ -6827,8 +6831,8 @@ pub mod election_server {
             >
             + std::marker::Send
             + 'static;
-        /// Queues as a candidate and reports the position until the candidate is elected. If the stream
-        /// ends earlier, the candidacy is withdrawn. Like Lock.Acquire, it repeats `queued` every second.
+        /// Queues as a candidate and reports the position until the candidate is elected. It repeats
+        /// `queued`, and keeps or leaves its place, in the same way as Lock.Acquire.
         async fn campaign(
             &self,
             request: tonic::Request<super::CampaignRequest>,
@@ -7767,8 +7771,9 @@ pub struct WatchCreate {
     pub watch_id: u64,
     #[prost(message, optional, tag = "2")]
     pub keys: ::core::option::Option<Keys>,
-    /// The first revision to report, which may be in the future. 0 starts after the member's current
-    /// revision.
+    /// The first revision to report. 0 starts after the member's current revision. The watch is cancelled
+    /// with FUTURE_REVISION once a quorum has confirmed that it starts beyond the cluster's next revision.
+    /// That revision is from a cluster that was rebuilt or restored, so read the keys again.
     #[prost(uint64, tag = "3")]
     pub start_revision: u64,
     /// Omits puts.
