@@ -262,3 +262,21 @@ async fn mass_lease_expiry_does_not_delay_writes() {
         "put p99: {quiet:?} before, {storm:?} during expiry"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_registration_with_a_timeout_outlasts_a_slow_start() -> Result<(), quorate::Error> {
+    let mut cluster = Cluster::prepare(Spec::default()).await;
+    let client = quorate::Client::builder(cluster.endpoints()).timeout(Duration::from_secs(1)).build()?;
+    cluster.launch(1, &[]);
+
+    // One member is no quorum. The others start only after a call with the usual timeout has failed.
+    let patient = client.register("patient", "1").timeout(SOON).into_future();
+    let start = async {
+        assert!(client.register("hasty", "1").await.is_err());
+        cluster.launch(2, &[]);
+        cluster.launch(3, &[]);
+    };
+
+    assert!(tokio::join!(patient, start).0?.is_registered());
+    Ok(())
+}

@@ -7,6 +7,7 @@ mod bench;
 mod chaos;
 mod check;
 mod cli;
+mod cluster_id;
 mod console;
 mod copies;
 mod deploy;

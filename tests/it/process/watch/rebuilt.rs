@@ -91,3 +91,46 @@ async fn mirrors_and_new_watches_follow_a_store_that_has_gone_back() -> Result<(
     assert!(matches!(&created, Some(WatchUpdate::Created(at)) if at.revision == revision), "{created:?}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_quorum_can_tell_that_a_watch_starts_in_the_future() -> Result<(), Error> {
+    let cluster = Cluster::start(Spec { proxied: true, ..Spec::default() }).await;
+    let leader = cluster.leader().await;
+    let lagging = cluster.ids().into_iter().find(|id| *id != leader).expect("a follower");
+    cluster.network().isolate(lagging);
+
+    let writer = quorate::Client::connect([cluster.client_addr(leader)])?;
+    writer.put("k", "1").await?;
+    let written = writer.put("k", "2").await?.header.revision;
+
+    // Both watches are ahead of their member, but only the second is ahead of the cluster.
+    let creations = [(1, written), (2, written + 100)].map(|(watch_id, start_revision)| {
+        let watch = quorate::Watch { start_revision, ..quorate::Watch::new(KeyRange::key("k")) };
+        let create = v1::WatchCreate { watch_id, ..watch.into() };
+        v1::WatchRequest { request: Some(v1::watch_request::Request::Create(create)) }
+    });
+    let mut grpc =
+        WatchClient::connect(format!("http://{}", cluster.client_addr(lagging))).await.expect("a connection");
+    let mut responses = grpc.watch(futures::stream::iter(creations)).await.expect("a stream").into_inner();
+
+    let mut next = async || loop {
+        let response = timeout(SOON, responses.message()).await.expect("in time").expect("no error");
+        if let Some(response) = response.filter(|response| !response.progress) {
+            break response;
+        }
+    };
+    for response in [next().await, next().await] {
+        assert!(response.created && !response.canceled, "{response:?}");
+    }
+
+    cluster.network().heal();
+    let mut outcomes = [next().await, next().await];
+    outcomes.sort_by_key(|response| response.watch_id);
+    let [served, ended] = outcomes;
+    assert_eq!((served.canceled, served.events.len()), (false, 1), "{served:?}");
+    assert!(ended.canceled && ended.cancel_message.contains("in the future"), "{ended:?}");
+
+    let refused = cluster.cli(&["watch", "k", "--from-revision", "1000", "-o", "json"]).expect(3);
+    assert_eq!(refused.json()["error"]["reason"], "future_revision");
+    Ok(())
+}
