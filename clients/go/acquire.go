@@ -52,7 +52,7 @@ func (c *Client) acquire(ctx context.Context, a acquisition, options []LockOptio
 		h, err := a.attempt(ctx, attempts == 0)
 
 		// An outage can cost a waiter its lease or its entry. It then joins the queue again, with a new lease.
-		mayQueueAgain := errors.Is(err, ErrLockLost) || errors.Is(err, ErrUnknownOutcome) || failedWith(err, "lease_not_found")
+		mayQueueAgain := errors.Is(err, ErrLockLost) || errors.Is(err, ErrUnknownOutcome) || failedWith(err, ReasonLeaseNotFound)
 		if !mayQueueAgain || ctx.Err() != nil {
 			return h, withOutcome(err, false)
 		}

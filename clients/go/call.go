@@ -4,10 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strconv"
 	"time"
-
-	"google.golang.org/grpc/metadata"
 
 	"quorate.invalid/quorate/internal/pb"
 )
@@ -27,6 +24,7 @@ const (
 // A plan says how to make a call. The zero value suits a linearizable read.
 type plan struct {
 	lane         lane
+	route        route
 	isWrite      bool // an attempt without a response makes the outcome unknown
 	maybeApplied bool // an earlier call has sent the same write
 }
@@ -71,6 +69,7 @@ type race[T response] struct {
 
 	rounds, logins int
 	skipped        int      // the members of this round that belong to another cluster
+	misrouted      int      // those that do not match the route
 	refusal        *Error   // the result if this round ends without a success
 	rejection      *Error   // the result if no pending attempt succeeds
 	failure        *Error   // the most informative one so far
@@ -154,7 +153,7 @@ func (r *race[T]) start(ctx context.Context) error {
 		return r.endRound(ctx)
 	}
 
-	ctx, token, err := r.withMetadata(ctx)
+	ctx, token, err := r.client.withMetadata(ctx, r.plan.lane)
 	if err != nil {
 		return err
 	}
@@ -184,27 +183,11 @@ func (r *race[T]) choose() int {
 
 	best, bestRank := -1, int64(0)
 	for index, m := range members {
-		if rank := m.rank(r.plan.lane != localLane); r.states[index] == untried && (best < 0 || rank < bestRank) {
+		if rank := r.plan.rank(m); r.states[index] == untried && (best < 0 || rank < bestRank) {
 			best, bestRank = index, rank
 		}
 	}
 	return best
-}
-
-func (r *race[T]) withMetadata(ctx context.Context) (_ context.Context, token string, err error) {
-	// This replaces the caller's metadata, which may hold credentials for another service.
-	fields := metadata.MD{}
-	if id := r.client.clusterID.Load(); id != 0 {
-		fields.Set("x-quorate-cluster-id", strconv.FormatUint(id, 10))
-	}
-
-	if r.client.secret != nil && r.plan.lane != loginLane {
-		if token, err = r.client.token.get(ctx, r.client, r.client.newToken); err != nil {
-			return nil, "", err
-		}
-		fields.Set("authorization", "Bearer "+token)
-	}
-	return metadata.NewOutgoingContext(ctx, fields), token, nil
 }
 
 func (r *race[T]) hedge(ctx context.Context) error {
@@ -237,6 +220,8 @@ func (r *race[T]) pause(ctx context.Context, b *backoff, retryAfter time.Duratio
 			r.states[index] = untried
 		}
 	}
+
+	r.misrouted = 0
 
 	resumed, rounds := make(chan struct{}), r.rounds
 	r.hedges, r.overtaken, r.resumed = nil, nil, resumed

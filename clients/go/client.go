@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,7 @@ type Client struct {
 	watches  *watchHub
 	renewer  *renewer
 	uploads  uploads
+	survey   survey
 
 	secret  *secret // nil if the client sends no token
 	token   lazy[string]
@@ -50,6 +52,7 @@ func New(config Config) (*Client, error) {
 		return nil, err
 	}
 
+	config.DialOptions = slices.Clone(config.DialOptions)
 	config.Logger = cmp.Or(config.Logger, slog.Default())
 	if config.lookUp == nil {
 		config.lookUp = lookUp

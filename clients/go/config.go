@@ -6,6 +6,8 @@ import (
 	"errors"
 	"log/slog"
 	"unicode/utf8"
+
+	"google.golang.org/grpc"
 )
 
 // Config says how to reach a cluster.
@@ -38,7 +40,18 @@ type Config struct {
 	// Logger gets a warning while calls wait for an unavailable cluster. The default is [slog.Default].
 	Logger *slog.Logger
 
-	// tlsFiles are the files from which NewFromEnv has read TLS.
+	// DialOptions are added to those of each gRPC connection, for example for OpenTelemetry:
+	//
+	//	grpc.WithStatsHandler(otelgrpc.NewClientHandler())
+	//
+	// With any option, the client stops batching small calls, so that each attempt is a gRPC call with the caller's
+	// context. That costs more CPU time. Renewals, watches and health checks are shared, and belong to no caller.
+	//
+	// The client's own transport credentials, dialer, keep-alive and windows take precedence. Do not add retries,
+	// because they would hide from the client that a write may have been applied.
+	DialOptions []grpc.DialOption
+
+	// tlsFiles are the files from which ConfigFromEnv has read TLS.
 	tlsFiles *tlsFiles
 
 	// lookUp replaces the name server in tests.

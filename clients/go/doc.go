@@ -11,7 +11,7 @@
 // # Deadlines and retries
 //
 // A call retries until its context ends, and also asks another member if the first one is silent. Without a
-// deadline, it waits through an outage of any length. It fails with the reason "overloaded" only if the cluster has had
+// deadline, it waits through an outage of any length. It fails with [ReasonOverloaded] only if the cluster has had
 // no lease or watch to spare for a few seconds.
 //
 // The calls of one client share their retries, renewals and watch stream, so thousands of locks, waiters and watches

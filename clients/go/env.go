@@ -25,11 +25,17 @@ import (
 // The files can be replaced while the program runs. The client reads those for TLS before each connection, and the
 // others when the cluster rejects its secret.
 func NewFromEnv() (*Client, error) {
-	config, err := configFrom(os.Getenv)
+	config, err := ConfigFromEnv()
 	if err != nil {
 		return nil, err
 	}
 	return New(config)
+}
+
+// ConfigFromEnv returns the configuration that [NewFromEnv] uses, so that you can add a logger or dial options before
+// you call [New].
+func ConfigFromEnv() (Config, error) {
+	return configFrom(os.Getenv)
 }
 
 func configFrom(getenv func(string) string) (config Config, err error) {

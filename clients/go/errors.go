@@ -37,10 +37,9 @@ var (
 
 // An Error describes a failed call. Get it with [errors.As].
 type Error struct {
-	// Reason is a stable name, such as "too_stale", "no_space" or "permission_denied". The manual lists them in
-	// docs/api.md. If the context has ended a call, Reason is that of the failure that it was retrying, or else
-	// "deadline" or "canceled".
-	Reason string
+	// Reason is a stable name, such as [ReasonNoSpace]. If the context has ended a call, Reason is that of the failure
+	// that it was retrying, or else [ReasonDeadline] or [ReasonCanceled].
+	Reason Reason
 
 	// Message is an explanation for people.
 	Message string
@@ -49,10 +48,14 @@ type Error struct {
 	// [ErrUnknownOutcome].
 	MaybeApplied bool
 
+	// RequestID identifies the failed request in the members' logs. It is empty unless a member has reported the error.
+	RequestID string
+
 	causes     []error
 	remedy     remedy
 	retryAfter time.Duration
 	limit      string // the name of the limit that was reached
+	want, have uint64 // their meaning depends on the reason, as in ErrorDetail
 }
 
 func (e *Error) Error() string {
@@ -68,9 +71,9 @@ func (e *Error) Is(target error) bool {
 	case ErrUnknownOutcome:
 		return e.MaybeApplied
 	case ErrLockLost:
-		return e.Reason == "lock_lost"
+		return e.Reason == ReasonLockLost
 	case ErrCompacted:
-		return e.Reason == "compacted"
+		return e.Reason == ReasonCompacted
 	}
 	return false
 }
@@ -83,7 +86,7 @@ func (e *Error) Unwrap() []error {
 // isUnableToServe reports whether e is about the state of one member, which another one may not share.
 func (e *Error) isUnableToServe() bool {
 	switch e.Reason {
-	case "no_leader", "no_quorum", "not_ready", "stopped", "removed", "wrong_cluster":
+	case ReasonNoLeader, ReasonNoQuorum, ReasonNotReady, ReasonStopped, ReasonRemoved, ReasonWrongCluster:
 		return true
 	}
 	return false
@@ -99,7 +102,7 @@ func (e *Error) isSessionFull() bool {
 // those do not pass by themselves, and the client's own calls may be what uses them up.
 func (e *Error) isQuota() bool {
 	names := func(what string) bool { return strings.Contains(e.limit, what) }
-	return e.Reason == "overloaded" && (names("leases_max") || names("sessions_max") || names("memory for sessions") || names("watch"))
+	return e.Reason == ReasonOverloaded && (names("leases_max") || names("sessions_max") || names("memory for sessions") || names("watch"))
 }
 
 // A remedy says what may help after an attempt has failed.
@@ -111,6 +114,7 @@ const (
 	backOff            // the member is overloaded
 	logIn              // the token is missing or has expired
 	askEachOnce        // another member may have newer data
+	reroute            // the member does not match the read's route
 	skipMember         // the address does not belong to this cluster
 )
 
@@ -120,22 +124,27 @@ func fromDetail(detail *pb.ErrorDetail, message string) *Error {
 		Reason:       strings.ToLower(detail.GetReason().String()),
 		Message:      message,
 		MaybeApplied: detail.GetMaybeCommitted(),
+		RequestID:    detail.GetRequestId(),
 		retryAfter:   milliseconds(detail.GetRetryAfterMs()),
 		limit:        detail.GetLimit().GetName(),
+		want:         detail.GetWant(),
+		have:         detail.GetHave(),
 	}
 	if detail.GetReason() == pb.Reason_INVALID && detail.GetSubject() != "" {
 		e.Reason = detail.GetSubject()
 	}
 
 	switch e.Reason {
-	case "no_credentials", "invalid_token":
+	case ReasonNoCredentials, ReasonInvalidToken:
 		e.remedy = logIn
-	case "too_stale", "future_revision":
+	case ReasonTooStale, ReasonFutureRevision:
 		e.remedy = askEachOnce
-	case "wrong_cluster":
+	case ReasonWrongRoute:
+		e.remedy = reroute
+	case ReasonWrongCluster:
 		e.Message += " (after a restore or a rebuild, create a new client)"
 		e.remedy = skipMember
-	case "overloaded":
+	case ReasonOverloaded:
 		if !e.isSessionFull() {
 			e.remedy = backOff
 		}
@@ -166,35 +175,35 @@ func fromStatus(err error, endpoint string, wasSent bool) *Error {
 	switch s.Code() {
 	case codes.Unimplemented, codes.Unauthenticated, codes.PermissionDenied, codes.NotFound, codes.InvalidArgument:
 		message = fmt.Sprintf("%s does not serve Quorate's client API: %s: %s", endpoint, s.Code(), s.Message())
-		return &Error{Reason: "protocol", Message: message, remedy: skipMember}
+		return &Error{Reason: ReasonProtocol, Message: message, remedy: skipMember}
 	case codes.ResourceExhausted:
-		return &Error{Reason: "too_large", Message: message, MaybeApplied: wasSent}
+		return &Error{Reason: ReasonTooLarge, Message: message, MaybeApplied: wasSent}
 	}
-	return &Error{Reason: "connection", Message: message, MaybeApplied: wasSent, remedy: retry}
+	return &Error{Reason: ReasonConnection, Message: message, MaybeApplied: wasSent, remedy: retry}
 }
 
 // interrupted returns the error of a call whose context has ended. last is the failure that it was retrying, or nil.
 func interrupted(ctx context.Context, last *Error) *Error {
 	cause := context.Cause(ctx)
-	e := &Error{Reason: "canceled", Message: text(cause), causes: []error{ctx.Err(), cause}}
+	e := &Error{Reason: ReasonCanceled, Message: text(cause), causes: []error{ctx.Err(), cause}}
 	if ctx.Err() == context.DeadlineExceeded {
-		e.Reason = "deadline"
+		e.Reason = ReasonDeadline
 	}
 
 	// The loss of a lock has its own explanation.
 	if last != nil && !errors.Is(cause, ErrLockLost) {
-		e.Reason = last.Reason
+		e.Reason, e.RequestID = last.Reason, last.RequestID
 		e.Message += ": " + last.Message
 	}
 	return e
 }
 
 func errClosed() *Error {
-	return &Error{Reason: "canceled", Message: text(ErrClosed), causes: []error{ErrClosed}}
+	return &Error{Reason: ReasonCanceled, Message: text(ErrClosed), causes: []error{ErrClosed}}
 }
 
 func errInvalid(message string) *Error {
-	return &Error{Reason: "invalid", Message: message}
+	return &Error{Reason: ReasonInvalid, Message: message}
 }
 
 // withOutcome returns a copy of err that says whether the caller's write may have been applied.
@@ -210,7 +219,7 @@ func withOutcome(err error, maybeApplied bool) error {
 }
 
 // failedWith reports whether the cluster has definitely rejected a call for this reason.
-func failedWith(err error, reason string) bool {
+func failedWith(err error, reason Reason) bool {
 	e, ok := err.(*Error)
 	return ok && e.Reason == reason && !e.MaybeApplied && e.causes == nil
 }

@@ -16,7 +16,7 @@ GOBIN=$work go install -trimpath tool
 package=$(go list -m)/internal/pb
 options=module=$package
 set --
-for name in auth common kv lease lock watch; do
+for name in auth cluster common kv lease lock watch; do
     set -- "$@" "quorate/v1/$name.proto"
     options="$options,Mquorate/v1/$name.proto=$package;pb"
 done

@@ -65,7 +65,7 @@ func (l *lease) extend(sent time.Time, ttl time.Duration) {
 
 // reject records an error that an immediate retry would not fix.
 func (l *lease) reject(err error) {
-	if failedWith(err, "lease_not_found") {
+	if failedWith(err, ReasonLeaseNotFound) {
 		l.end(errLost("its lease has expired, or was revoked"))
 	}
 
@@ -185,7 +185,7 @@ func (c *Client) revoke(ctx context.Context, id uint64) (uint64, error) {
 	revoked, err := c.write(ctx, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.LeaseRevokeResponse, error) {
 		return pb.NewLeaseClient(m).Revoke(ctx, &pb.LeaseRevokeRequest{Id: id, WriteOptions: &pb.WriteOptions{Session: seq}})
 	})
-	if failedWith(err, "lease_not_found") {
+	if failedWith(err, ReasonLeaseNotFound) {
 		return 0, nil
 	}
 	return revoked.GetDeleted(), err

@@ -48,6 +48,34 @@ var levels = map[Level]pb.Level{
 	Eventual:     pb.Level_EVENTUAL,
 }
 
+// ParseLevel returns the level with a name that the commands accept, for example from a flag or a configuration file.
+// Besides the values of the constants, that includes "leader-lease" for [Lease].
+func ParseLevel(name string) (Level, error) {
+	level := Level(name)
+	if name == "leader-lease" {
+		level = Lease
+	}
+	if _, ok := levels[level]; ok {
+		return level, nil
+	}
+
+	advice := "use linearizable, log, lease, lease-or-index, leader-local, bounded, session or eventual"
+	if _, err := ParseRoute(name); err == nil {
+		advice = "it is a route, which you can combine with a level such as linearizable"
+	}
+	return "", errInvalid(fmt.Sprintf("%q is not a consistency level: %s", name, advice))
+}
+
+// isLocal reports whether a member serves the level without the leader.
+func (l Level) isLocal() bool {
+	return l == Bounded || l == Session || l == Eventual
+}
+
+// prefersLeader reports whether the leader serves the level by itself, so that any other member only adds a hop.
+func (l Level) prefersLeader() bool {
+	return l == Lease || l == LeaseOrIndex || l == LeaderLocal
+}
+
 // mechanisms has the names that the commands print, and that `quorate check` reads.
 var mechanisms = map[pb.Mechanism]string{
 	pb.Mechanism_READ_INDEX:      "read_index",
@@ -93,11 +121,15 @@ func evidenceOf(e *pb.Evidence) Evidence {
 		Level:     Level(nameOf(e.GetLevelServed())),
 		Mechanism: mechanisms[e.GetMechanism()],
 		MemberID:  e.GetServedById(),
-		Role:      strings.TrimPrefix(nameOf(e.GetServedByRole()), "role-"),
+		Role:      roleOf(e.GetServedByRole()),
 		MaxAge:    milliseconds(e.GetStalenessBoundMs()),
 		HasMaxAge: e != nil && e.StalenessBoundMs != nil,
 		Waited:    time.Duration(waited) * time.Microsecond,
 	}
+}
+
+func roleOf(role pb.MemberRole) string {
+	return strings.TrimPrefix(nameOf(role), "role-")
 }
 
 // nameOf spells a level or a role as the commands do: LEADER_LOCAL becomes leader-local.

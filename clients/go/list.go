@@ -2,7 +2,8 @@ package quorate
 
 import (
 	"context"
-	"io"
+	"iter"
+	"slices"
 
 	"quorate.invalid/quorate/internal/pb"
 )
@@ -12,75 +13,89 @@ type ListResponse struct {
 	KVs      []KeyValue // ordered by key
 	Revision int64      // the revision of the store that was read
 	Evidence Evidence
+	More     bool // whether WithLimit has left keys out
 }
 
-// List reads all keys that begin with prefix, however many there are, at a single revision.
+// A CountResponse is the result of [Client.Count].
+type CountResponse struct {
+	Count    int64
+	Revision int64 // the revision of the store that was read
+	Evidence Evidence
+}
+
+// List reads the keys that begin with prefix, at a single revision. It returns all of them, however many there are,
+// unless you choose fewer with [WithLimit], [WithRange] or [WithAfter].
 func (c *Client) List(ctx context.Context, prefix string, options ...ReadOption) (*ListResponse, error) {
-	r, err := c.prepareRead(options)
+	r, err := c.prepareRead(ctx, options)
 	if err != nil {
 		return nil, err
 	}
 
-	var result ListResponse
-	for failures := 0; ; failures++ {
-		scan := &pb.ScanRequest{Keys: withPrefix(prefix), Revision: r.revision, Consistency: r.consistency}
-		if count := len(result.KVs); count > 0 {
-			scan.Keys = restOfPrefix(prefix, result.KVs[count-1].Key)
-			scan.Revision = uint64(result.Revision)
+	var kvs []KeyValue
+	p := c.newPager(prefix, r)
+	err = p.run(ctx, func(page []*pb.KeyValue) bool {
+		kvs = slices.Grow(kvs, len(page))
+		for _, kv := range page {
+			kvs = append(kvs, keyValueOf(kv))
 		}
-
-		chunks, err := c.openScan(ctx, r.plan, scan)
-		if err != nil {
-			return nil, err
-		}
-		if len(result.KVs) == 0 {
-			result.Revision = r.revisionIn(chunks.first.GetHeader())
-			result.Evidence = evidenceOf(chunks.first.GetEvidence())
-		}
-
-		err = result.collect(ctx, chunks)
-		if err == nil {
-			return &result, nil
-		}
-		if ctx.Err() != nil {
-			return nil, interrupted(ctx, nil)
-		}
-
-		failure := chunks.noteEnd(c, err)
-		if failure.remedy == giveUp {
-			return nil, withOutcome(failure, false)
-		}
-		c.backoffs.lanes[r.plan.lane].wait(ctx, failures, failure.retryAfter)
-	}
-}
-
-func (c *Client) openScan(ctx context.Context, p plan, scan *pb.ScanRequest) (*stream[*pb.ScanResponse], error) {
-	open := func(ctx context.Context, m *member) (func() (*pb.ScanResponse, error), error) {
-		chunks, err := pb.NewKvClient(m).Scan(ctx, scan)
-		if err != nil {
-			return nil, err
-		}
-		return chunks.Recv, nil
-	}
-
-	return c.call(ctx, p, func(ctx context.Context, m *member) (*stream[*pb.ScanResponse], error) {
-		return openStream(ctx, m, open)
+		return true
 	})
+	if err != nil {
+		return nil, err
+	}
+	return &ListResponse{KVs: kvs, Revision: int64(p.read.revision), Evidence: evidenceOf(p.evidence), More: p.hasMore}, nil
 }
 
-// collect appends the keys of a scan. It returns nil only if the member has ended the scan as complete.
-func (r *ListResponse) collect(ctx context.Context, chunks *stream[*pb.ScanResponse]) (err error) {
-	defer chunks.hangUp()
-	defer context.AfterFunc(ctx, chunks.hangUp)()
+// Stream reports the same keys as [Client.List], but holds only a few megabytes of them in memory. All keys are from one
+// revision, whatever is written during the loop. To know that revision, take it from [Client.Count], and pass it with
+// [WithRevision].
+//
+// If the listing is incomplete, its last element is an error. That is [ErrCompacted] if the loop was so slow that its
+// revision is gone.
+func (c *Client) Stream(ctx context.Context, prefix string, options ...ReadOption) iter.Seq2[KeyValue, error] {
+	return func(yield func(KeyValue, error) bool) {
+		r, err := c.prepareRead(ctx, options)
+		if err != nil {
+			yield(KeyValue{}, err)
+			return
+		}
 
-	for chunk := chunks.first; err == nil; chunk, err = chunks.next() {
-		for _, kv := range chunk.GetKvs() {
-			r.KVs = append(r.KVs, keyValueOf(kv))
+		err = c.newPager(prefix, r).run(ctx, func(page []*pb.KeyValue) bool {
+			for _, kv := range page {
+				if ctx.Err() != nil {
+					yield(KeyValue{}, interrupted(ctx, nil))
+					return false
+				}
+				if !yield(keyValueOf(kv), nil) {
+					return false
+				}
+			}
+			return true
+		})
+		if err != nil {
+			yield(KeyValue{}, err)
 		}
 	}
+}
 
-	if err == io.EOF {
-		return nil
+// Count returns the number of keys that [Client.List] would return, without downloading them. It takes no limit.
+func (c *Client) Count(ctx context.Context, prefix string, options ...ReadOption) (*CountResponse, error) {
+	r, err := c.prepareRead(ctx, options)
+	if err != nil {
+		return nil, err
 	}
-	return err
+	if r.listing.hasLimit {
+		return nil, errInvalid("a count cannot have a limit")
+	}
+
+	r.isCountOnly = true
+	found, err := c.newPager(prefix, r).readPage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &CountResponse{
+		Count:    int64(found.GetCount()),
+		Revision: r.revisionIn(found.GetHeader()),
+		Evidence: evidenceOf(found.GetEvidence()),
+	}, nil
 }

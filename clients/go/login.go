@@ -20,7 +20,7 @@ func (c *Client) newToken() (string, error) {
 	// The file may get its new password before the cluster does, so the old one is used for as long as it works.
 	password := c.secret.get()
 	token, err := c.logIn(password)
-	if failedWith(err, "login_failed") && c.secret.reload() != password {
+	if failedWith(err, ReasonLoginFailed) && c.secret.reload() != password {
 		return c.logIn(c.secret.get())
 	}
 	return token, err
@@ -28,7 +28,7 @@ func (c *Client) newToken() (string, error) {
 
 // checkToken rejects a token that gRPC cannot send, which would look like a broken connection.
 func checkToken(token string) (string, error) {
-	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+	if token == "" || !isPrintable(token) {
 		return "", errInvalid("a token must be printable ASCII without spaces")
 	}
 	return token, nil

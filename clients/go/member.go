@@ -3,8 +3,10 @@ package quorate
 import (
 	"context"
 	"math"
+	"math/rand/v2"
 	"net"
 	"net/url"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,6 +48,7 @@ type member struct {
 	endpoint string
 	dialer   *dialer
 	security credentials.TransportCredentials
+	options  []grpc.DialOption // the program's own
 	conn     *grpc.ClientConn
 	socket   atomic.Pointer[socket]
 
@@ -61,12 +64,17 @@ type member struct {
 	failure    atomic.Pointer[Error]
 	isForeign  atomic.Bool // whether the current socket leads to another cluster or program
 
+	id        atomic.Uint64 // the member that the current socket leads to, or 0 until it has responded
+	roundTrip atomic.Int64  // in nanoseconds, or 0 if the last survey got no response
+	lot       int64         // a random number, which spreads the follower reads of different clients
+
 	pipelineMutex sync.Mutex
-	gets, puts    *pipeline
+	pipelines     [pipelineKindCount]*pipeline
 }
 
-func newMember(d *dialer, security credentials.TransportCredentials) (_ *member, err error) {
-	m := &member{endpoint: d.endpoint.String(), dialer: d, security: security, wakeMonitor: make(chan struct{}, 1)}
+func newMember(d *dialer, security credentials.TransportCredentials, options []grpc.DialOption) (_ *member, err error) {
+	m := &member{endpoint: d.endpoint.String(), dialer: d, security: security, options: options}
+	m.wakeMonitor, m.lot = make(chan struct{}, 1), rand.Int64()
 	for lane := range laneCount {
 		m.backlogs[lane].hedges = make(chan struct{})
 	}
@@ -74,6 +82,7 @@ func newMember(d *dialer, security credentials.TransportCredentials) (_ *member,
 	m.conn, err = m.newConn(func(s *socket) {
 		m.socket.Store(s)
 		m.isForeign.Store(false)
+		m.id.Store(0)
 	})
 	return m, err
 }
@@ -88,7 +97,10 @@ func (m *member) newConn(opened func(*socket)) (*grpc.ClientConn, error) {
 		opened(s)
 		return s, nil
 	}
-	options := append([]grpc.DialOption{grpc.WithTransportCredentials(m.security), grpc.WithContextDialer(dial)}, dialOptions...)
+
+	// The last option wins, and the monitor depends on the client's own.
+	transport := []grpc.DialOption{grpc.WithTransportCredentials(m.security), grpc.WithContextDialer(dial)}
+	options := slices.Concat(m.options, transport, dialOptions)
 
 	// With passthrough, gRPC leaves the name to the dialer, and only sends it as the authority.
 	authority := m.endpoint
@@ -170,8 +182,8 @@ func (m *member) noteAnswer() {
 
 func (m *member) noteFailure(failure *Error) {
 	// Other calls report this failure as the reason for their wait, and their own outcome may be certain.
-	if failure.Reason == "unknown_outcome" {
-		failure = &Error{Reason: "connection", Message: m.endpoint + " has failed to complete an earlier write"}
+	if failure.Reason == ReasonUnknownOutcome {
+		failure = &Error{Reason: ReasonConnection, Message: m.endpoint + " has failed to complete an earlier write"}
 	}
 
 	if failure.remedy == skipMember {
@@ -182,5 +194,5 @@ func (m *member) noteFailure(failure *Error) {
 }
 
 func (m *member) errSilent() *Error {
-	return &Error{Reason: "connection", Message: m.endpoint + " does not respond", remedy: retry}
+	return &Error{Reason: ReasonConnection, Message: m.endpoint + " does not respond", remedy: retry}
 }

@@ -23,6 +23,19 @@ func (l *memberList) all() []*member {
 	return nil
 }
 
+// forEach calls f for all members at once, and waits for those calls. It includes the members that are added meanwhile,
+// because the first call to a name adds one for each further address.
+func (l *memberList) forEach(f func(*member)) {
+	for done := 0; done < len(l.all()); {
+		var calls sync.WaitGroup
+		for _, m := range l.all()[done:] {
+			calls.Go(func() { f(m) })
+			done++
+		}
+		calls.Wait()
+	}
+}
+
 func (l *memberList) add(m *member) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -50,7 +63,7 @@ func (c *Client) connect() error {
 }
 
 func (c *Client) addMember(d *dialer, security credentials.TransportCredentials) error {
-	m, err := newMember(d, security)
+	m, err := newMember(d, security, c.config.DialOptions)
 	if err != nil {
 		return fmt.Errorf("quorate: the endpoint %q: %w", d.endpoint, err)
 	}
@@ -70,7 +83,7 @@ func (c *Client) addMember(d *dialer, security credentials.TransportCredentials)
 // recentFailure tells a caller why its wait is taking so long. A member's response says more than a broken connection.
 func (c *Client) recentFailure() (found *Error) {
 	for _, m := range c.members.all() {
-		if isRecent(m.failedAt.Load(), warningInterval) && (found == nil || found.Reason == "connection") {
+		if isRecent(m.failedAt.Load(), warningInterval) && (found == nil || found.Reason == ReasonConnection) {
 			found = m.failure.Load()
 		}
 	}

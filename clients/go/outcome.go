@@ -1,6 +1,11 @@
 package quorate
 
-import "context"
+import (
+	"cmp"
+	"context"
+
+	"quorate.invalid/quorate/internal/pb"
+)
 
 // loginsMax is how often one call replaces a rejected token.
 const loginsMax = 3
@@ -24,6 +29,7 @@ func (r *race[T]) record(o outcome[T]) {
 func (r *race[T]) onSuccess(o outcome[T]) {
 	c, members := r.client, r.client.members.all()
 	c.learn(o.value.GetHeader())
+	members[o.member].id.Store(o.value.GetHeader().GetMemberId())
 	c.backoffs.noteSuccess(r.plan.lane, r.limit)
 	if r.plan.lane == leaderLane || r.plan.lane == renewalLane {
 		members[o.member].noteAnswer()
@@ -39,15 +45,18 @@ func (r *race[T]) onSuccess(o outcome[T]) {
 
 func (r *race[T]) onFailure(ctx context.Context, o outcome[T]) error {
 	// The caller's own deadline says nothing about the member.
-	if ctx.Err() != nil && o.err.Reason == "connection" {
+	if ctx.Err() != nil && o.err.Reason == ReasonConnection {
 		return r.errInterrupted(ctx)
 	}
-	if r.failure == nil || r.failure.Reason == "connection" || o.err.Reason != "connection" {
+	if o.err.remedy == reroute {
+		return r.onWrongRoute(ctx, o)
+	}
+	if r.failure == nil || r.failure.Reason == ReasonConnection || r.failure.remedy == reroute || o.err.Reason != ReasonConnection {
 		r.failure = o.err
 	}
 
 	// Only a cluster that serves can give these responses.
-	if isFinalRefusal(o.err) || o.err.Reason == "session_expired" || o.err.isSessionFull() {
+	if isFinalRefusal(o.err) || o.err.Reason == ReasonSessionExpired || o.err.isSessionFull() {
 		r.client.backoffs.noteSuccess(r.plan.lane, r.limit)
 	}
 
@@ -105,6 +114,20 @@ func (r *race[T]) onFailure(ctx context.Context, o outcome[T]) error {
 	return r.start(ctx)
 }
 
+// onWrongRoute moves on to the next member. The one that has refused is healthy, so other calls keep using it.
+func (r *race[T]) onWrongRoute(ctx context.Context, o outcome[T]) error {
+	members := r.client.members.all()
+	members[o.member].id.Store(o.err.have)
+	r.failure = cmp.Or(r.failure, o.err)
+
+	// An election can make any member the leader, but waiting does not help the other routes.
+	r.misrouted++
+	if r.misrouted+r.skipped == len(members) && r.plan.route.role != pb.Route_LEADER {
+		return &Error{Reason: ReasonWrongRoute, Message: "no endpoint matches the route: " + o.err.Message, RequestID: o.err.RequestID}
+	}
+	return r.start(ctx)
+}
+
 // errInterrupted names the failure that the call was retrying, or else the one that delays other calls too.
 func (r *race[T]) errInterrupted(ctx context.Context) error {
 	if r.failure == nil && len(r.states) > 0 && r.states[r.newest] == pending {
@@ -132,5 +155,5 @@ func (r *race[T]) drain() {
 // isFinalRefusal reports whether err proves that no attempt of a write is applied. These errors come from the state
 // machine, which would have returned the stored response if an earlier attempt had succeeded.
 func isFinalRefusal(err error) bool {
-	return failedWith(err, "lock_lost") || failedWith(err, "lease_not_found") || failedWith(err, "lease_exists")
+	return failedWith(err, ReasonLockLost) || failedWith(err, ReasonLeaseNotFound) || failedWith(err, ReasonLeaseExists)
 }

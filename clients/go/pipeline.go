@@ -21,6 +21,9 @@ const (
 	// A larger request gets a stream of its own, so that it delays no others.
 	pipelinedBytesMax = 1500
 
+	// So does a range that can return more keys.
+	pipelinedKeysMax = 100
+
 	// After a value of this size, each get has a stream of its own for a while, so that small values pass large ones.
 	largeValueBytesMin = 64 << 10
 	largeValueMemory   = 10 * time.Second
@@ -36,8 +39,29 @@ const (
 	messagePrefixBytes = 5
 )
 
-// A pipeline carries concurrent gets, or concurrent puts, to one member in batches, which costs both sides much less
-// than a stream for each. Its responses arrive in order, so a put must not share one with a get of a large value.
+// Each kind of call has a pipeline of its own. A stream's responses arrive in order, so a write must not share one with a
+// get of a large value. A member stops reading a stream that has a few ranges in flight, so gets must not share theirs.
+type pipelineKind int
+
+const (
+	forGets pipelineKind = iota
+	forRanges
+	forWrites
+	pipelineKindCount
+)
+
+func kindOf(call *pb.PipelineCall) pipelineKind {
+	switch {
+	case call.GetRange() == nil:
+		return forWrites
+	case call.GetRange().GetQuery().GetKeys().GetKey() == nil:
+		return forRanges
+	}
+	return forGets
+}
+
+// A pipeline carries concurrent calls of one kind to one member in batches, which costs both sides much less than a
+// stream for each.
 //
 // It takes new calls until it is retired, and ends after its last response. A member cannot cancel a single call, so a
 // caller that gives up retires the pipeline, and the whole stream is cancelled once nobody waits for it.
@@ -61,14 +85,21 @@ type pipelined struct {
 	answered chan struct{}
 }
 
+// mayPipeline reports whether a request can share a stream. The program's interceptors and handlers see only whole streams.
+func (c *Client) mayPipeline(request proto.Message) bool {
+	return len(c.config.DialOptions) == 0 && proto.Size(request) <= pipelinedBytesMax
+}
+
 // viaPipeline makes one attempt of a call. Like [member.Invoke], it says whether a failed request was sent.
 func (c *Client) viaPipeline(ctx context.Context, m *member, call *pb.PipelineCall) (*pb.PipelineAnswer, error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		call.TimeoutMs = uint64(max(time.Until(deadline).Milliseconds(), 1))
 	}
 
+	call.RequestId = requestIDOf(ctx)
+
 	for {
-		p := c.pipelineTo(ctx, m, call.GetPut() != nil)
+		p := c.pipelineTo(ctx, m, kindOf(call))
 		request := p.register(call)
 		if request == nil {
 			continue
@@ -120,12 +151,10 @@ func (p *pipeline) await(ctx context.Context, m *member, request *pipelined) (*p
 }
 
 // pipelineTo returns the member's pipeline. It opens a new one if the last is retired, or has other metadata than ctx.
-func (c *Client) pipelineTo(ctx context.Context, m *member, isForPuts bool) *pipeline {
-	current := &m.gets
-	if isForPuts {
-		current = &m.puts
-	}
+func (c *Client) pipelineTo(ctx context.Context, m *member, kind pipelineKind) *pipeline {
+	current := &m.pipelines[kind]
 	fields, _ := metadata.FromOutgoingContext(ctx)
+	delete(fields, requestIDField)
 
 	m.pipelineMutex.Lock()
 	defer m.pipelineMutex.Unlock()

@@ -38,7 +38,7 @@ func entryKey(name string, lease uint64) string {
 
 // queueKeys selects the entries of a lock, and perhaps other keys with its prefix.
 func queueKeys(name string) *pb.Keys {
-	return between([]byte(name+"/-"), []byte(name+"/g"))
+	return span{name + "/-", name + "/g"}.encode()
 }
 
 func putEntry(key, value string, lease uint64) []*pb.Op {

@@ -44,7 +44,7 @@ func TestASessionReadAsksForTheClientsOwnWrites(t *testing.T) {
 	ctx, client, key := begin(t)
 	put := must(client.Put(ctx, key, "1"))
 
-	r := must(client.prepareRead([]ReadOption{WithLevel(Session)}))
+	r := must(client.prepareRead(ctx, []ReadOption{WithLevel(Session)}))
 	equal(t, int64(r.consistency.MinRevision), put.Revision)
 }
 
@@ -93,12 +93,4 @@ func TestAListingContinuesOnAnotherMemberAtTheSameRevision(t *testing.T) {
 	listed := must(listing())
 	equal(t, listed.KVs, must(direct.List(ctx, prefix, WithRevision(listed.Revision))).KVs)
 	equal(t, len(listed.KVs), 20)
-}
-
-func TestRestOfPrefix(t *testing.T) {
-	for prefix, end := range map[string][]byte{"": nil, "\xff": nil, "a/": []byte("a0"), "a\xff\xff": []byte("b")} {
-		rest := restOfPrefix(prefix, prefix+"k").GetInterval()
-		equal(t, string(rest.Start), prefix+"k\x00")
-		equal(t, rest.End, end)
-	}
 }

@@ -61,16 +61,16 @@ func (c *Client) write[T response](
 
 		value, err := c.writeIn(ctx, s, send)
 		e, _ := err.(*Error)
-		if e != nil && e.Reason == "session_expired" {
+		if e != nil && e.Reason == ReasonSessionExpired {
 			c.session.discard(s)
 		}
 
 		// The cluster cannot tell that two numbers belong to one write, so the write gets another only if no attempt
 		// can have been applied.
 		switch {
-		case failedWith(err, "session_expired"):
+		case failedWith(err, ReasonSessionExpired):
 
-		case failedWith(err, "overloaded") && e.isSessionFull():
+		case failedWith(err, ReasonOverloaded) && e.isSessionFull():
 			full = e
 			c.backoffs.ofLimit(full.limit).wait(ctx, rounds, 0)
 			if ctx.Err() != nil {

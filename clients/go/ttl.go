@@ -41,7 +41,7 @@ func (c *Client) commitWithTTL(ctx context.Context, txn *pb.Txn, o writeOptions)
 		}
 
 		// The write may take longer than its TTL, for example during an election.
-		if !failedWith(err, "lease_not_found") {
+		if !failedWith(err, ReasonLeaseNotFound) {
 			return done, err
 		}
 	}
@@ -62,7 +62,7 @@ func (c *Client) checkLength(ctx context.Context, txn *pb.Txn) error {
 	})
 
 	// The transaction itself reports anything else.
-	if failedWith(err, "too_large") {
+	if failedWith(err, ReasonTooLarge) {
 		return err
 	}
 	return nil
@@ -72,7 +72,7 @@ func (c *Client) grantLeases(ctx context.Context, ops []*pb.Op, ttl time.Duratio
 	for _, op := range ops {
 		for put := op.GetPut(); put != nil && put.Lease == 0; {
 			id, err := c.grant(ctx, ttlLeaseID(put.Key, ttl, rand.Uint64()), ttl)
-			if err != nil && !failedWith(err, "lease_exists") {
+			if err != nil && !failedWith(err, ReasonLeaseExists) {
 				return err
 			}
 			put.Lease = id

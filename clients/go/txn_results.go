@@ -40,7 +40,7 @@ func (c *Client) readOmitted(ctx context.Context, branch []Op, index int, revisi
 	// The key existed, so a later write of it has created the revision.
 	if slices.ContainsFunc(branch[index:], writesKey) {
 		if slices.ContainsFunc(branch[:index], writesKey) {
-			return nil, &Error{Reason: "too_large", Message: "no revision has a value between two writes of one transaction"}
+			return nil, &Error{Reason: ReasonTooLarge, Message: "no revision has a value between two writes of one transaction"}
 		}
 		revision--
 	}

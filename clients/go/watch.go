@@ -35,8 +35,8 @@ type Event struct {
 // its Revision plus one. With 0, the watch begins at the revision that the cluster reports about one round trip after
 // the loop has begun, so it can skip a change that is made meanwhile.
 //
-// If start lies beyond the cluster's next revision, it must come from another cluster, and the watch fails with the
-// reason "future_revision". To be sure of the cluster at any revision, use [Config.ClusterID].
+// If start lies beyond the cluster's next revision, it must come from another cluster, and the watch fails with
+// [ReasonFutureRevision]. To be sure of the cluster at any revision, use [Config.ClusterID].
 //
 // If its member fails or is cut off, the watch resumes on another. Unless you leave the loop, its last element is
 // an error: that of ctx, or [ErrCompacted] if the changes are no longer available, for example. All watches of a client
@@ -103,7 +103,7 @@ func (c *Client) checkStart(ctx context.Context, s *subscription, key string, st
 		s.beginAfter(revision)
 	case start > revision+1:
 		message := fmt.Sprintf("the watch starts at revision %d, but the cluster is at %d: read the keys again", start, revision)
-		s.fail(&Error{Reason: "future_revision", Message: message})
+		s.fail(&Error{Reason: ReasonFutureRevision, Message: message})
 	}
 }
 

@@ -126,7 +126,7 @@ func receiveWatch(responses pb.Watch_WatchClient, m *member, needsContact bool) 
 
 		switch {
 		case r.GetOutOfTouch():
-			return nil, &Error{Reason: "not_ready", Message: m.endpoint + " has lost touch with the cluster", remedy: retry}
+			return nil, &Error{Reason: ReasonNotReady, Message: m.endpoint + " has lost touch with the cluster", remedy: retry}
 
 		case isScout && r.GetCancel() != nil:
 			// An error that is about the scout's keys concerns only the subscription that they came from.
@@ -147,7 +147,7 @@ func (h *watchHub) serve(s *watchStream) *Error {
 	header := s.first.GetHeader()
 	if header.GetClusterId() != h.client.ClusterID() {
 		s.hangUp()
-		return &Error{Reason: "connection", Message: s.member.endpoint + " belongs to another cluster", remedy: retry}
+		return &Error{Reason: ReasonConnection, Message: s.member.endpoint + " belongs to another cluster", remedy: retry}
 	}
 	h.reset(header.GetRevision())
 

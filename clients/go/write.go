@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"quorate.invalid/quorate/internal/pb"
 )
 
@@ -71,7 +69,7 @@ func (c *Client) Put(ctx context.Context, key, value string, options ...WriteOpt
 
 	done, err := c.write(ctx, len(key)+len(value), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.PutResponse, error) {
 		request := &pb.PutRequest{Key: []byte(key), Value: []byte(value), WriteOptions: o.forAttempt(seq)}
-		if proto.Size(request) > pipelinedBytesMax {
+		if !c.mayPipeline(request) {
 			return pb.NewKvClient(m).Put(ctx, request)
 		}
 
