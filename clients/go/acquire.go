@@ -3,11 +3,7 @@ package quorate
 import (
 	"context"
 	"errors"
-	"fmt"
-	"math/rand/v2"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"quorate.invalid/quorate/internal/pb"
 )
@@ -30,23 +26,22 @@ func (c *Client) acquire(ctx context.Context, a acquisition, options []LockOptio
 		option(&o)
 	}
 
-	// The cluster stores whole milliseconds.
-	a.client, a.ttl = c, o.ttl.Truncate(time.Millisecond)
 	if a.name == "" {
 		return nil, errInvalid("the name of a lock or an election is empty")
 	}
-	if a.ttl < lockTTLMin {
-		return nil, errInvalid(fmt.Sprintf("the TTL of a lock is %v, but must be at least %v", o.ttl, lockTTLMin))
+	ttl, err := checkTTL("a lock", o.ttl)
+	if err != nil {
+		return nil, err
 	}
+	a.client, a.ttl = c, ttl
 
 	// Close ends the wait, and lets the caller leave the queue.
 	if !c.delayClose() {
 		return nil, errClosed()
 	}
 	defer c.cleanUps.Done()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(c.closing, func() { cancel(ErrClosed) })()
+	ctx, cancel := c.untilClosing(ctx)
+	defer cancel()
 
 	for attempts := 0; ; attempts++ {
 		h, err := a.attempt(ctx, attempts == 0)
@@ -64,8 +59,7 @@ func (c *Client) acquire(ctx context.Context, a acquisition, options []LockOptio
 
 // attempt gets the lock with a new lease. If it fails, it revokes that lease, which may hold the lock unnoticed.
 func (a acquisition) attempt(ctx context.Context, isFirst bool) (*hold, error) {
-	// The cluster generates larger ids.
-	id := 1 + rand.Uint64N(1<<52-1)
+	id := newLeaseID()
 	sent := time.Now()
 
 	joined, err := a.grantAndJoin(ctx, id, isFirst)
@@ -77,7 +71,7 @@ func (a acquisition) attempt(ctx context.Context, isFirst bool) (*hold, error) {
 	}
 
 	revision := joined.GetHeader().GetRevision()
-	e := entry{lease: a.client.keepLease(ctx, id, a.ttl, sent), name: a.name, value: a.value}
+	e := entry{lease: a.client.keepLease(ctx, id, a.ttl, sent, ErrLockLost), name: a.name, value: a.value}
 	e.guard = Guard{Key: entryKey(a.name, id), Token: int64(revision)}
 
 	isFree := joined.GetResult().GetSucceeded()
@@ -101,31 +95,14 @@ func (a acquisition) attempt(ctx context.Context, isFirst bool) (*hold, error) {
 // grantAndJoin grants the lease, and writes its entry. The transaction succeeds if the queue was empty, so that the
 // entry holds the lock. Otherwise it writes the entry only for a caller that waits.
 func (a acquisition) grantAndJoin(ctx context.Context, id uint64, isFirst bool) (*pb.TxnResponse, error) {
-	c := a.client
 	txn := &pb.Txn{
 		Compares: []*pb.Compare{{Keys: queueKeys(a.name), Target: &pb.Compare_CreateRevision{CreateRevision: 0}}},
-		ThenOps:  putEntry(entryKey(a.name, id), a.value, id),
+		ThenOps:  putOnLease(entryKey(a.name, id), a.value, id),
 	}
 	if a.waits {
 		txn.ElseOps = txn.ThenOps
 	}
-
-	// The combined write below takes one round of replication, but can hide why a grant was rejected.
-	if !isFirst {
-		if _, err := c.grant(ctx, id, a.ttl); err != nil {
-			return nil, err
-		}
-		return c.commit(ctx, txn, writeOptions{})
-	}
-
-	return c.write(ctx, proto.Size(txn), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.TxnResponse, error) {
-		// With a number of its own, a late copy of the grant cannot revive the lease.
-		grantSeq := &pb.SessionSeq{SessionId: seq.SessionId, Seq: seq.Seq + 1, AckBelow: seq.AckBelow}
-		return pb.NewLeasedKvClient(m).Txn(ctx, &pb.LeasedTxnRequest{
-			Grant: grantRequest(id, a.ttl, grantSeq),
-			Txn:   &pb.TxnRequest{Txn: txn, WriteOptions: &pb.WriteOptions{Session: seq}},
-		})
-	})
+	return a.client.grantAndCommit(ctx, id, a.ttl, txn, isFirst)
 }
 
 // try asks a member for the lock, because the keys under its name need not be entries. A lease has only one entry in a

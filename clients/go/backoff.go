@@ -86,6 +86,7 @@ func (b *backoff) noteRoom() {
 // has reached. The calls at a limit that stays full then delay no others.
 type backoffs struct {
 	lanes     [laneCount]*backoff
+	loops     *backoff // for long-running loops that wait for an operator
 	successes atomic.Uint64
 
 	mutex  sync.Mutex
@@ -93,7 +94,7 @@ type backoffs struct {
 }
 
 func newBackoffs() *backoffs {
-	all := &backoffs{limits: map[string]*backoff{}}
+	all := &backoffs{loops: newBackoff(), limits: map[string]*backoff{}}
 	for lane := range laneCount {
 		all.lanes[lane] = newBackoff()
 	}

@@ -221,7 +221,7 @@ func (r *race[T]) pause(ctx context.Context, b *backoff, retryAfter time.Duratio
 		}
 	}
 
-	r.misrouted = 0
+	r.skipped, r.misrouted = 0, 0
 
 	resumed, rounds := make(chan struct{}), r.rounds
 	r.hedges, r.overtaken, r.resumed = nil, nil, resumed

@@ -48,6 +48,27 @@ func (c *Client) goCleanUp(f func(context.Context) error) *cleanUp {
 	return task
 }
 
+// untilClosing returns a context that also ends when Close begins, for a call that has delayed Close.
+func (c *Client) untilClosing(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	detach := context.AfterFunc(c.closing, func() { cancel(ErrClosed) })
+
+	return ctx, func() {
+		detach()
+		cancel(nil)
+	}
+}
+
+// result waits for the task. If ctx ends first, the task continues, so its outcome is unknown.
+func (task *cleanUp) result(ctx context.Context) error {
+	select {
+	case <-task.done:
+		return task.err
+	case <-ctx.Done():
+		return withOutcome(interrupted(ctx, nil), true)
+	}
+}
+
 func (task *cleanUp) await() {
 	select {
 	case <-task.done:

@@ -21,6 +21,7 @@ type Client struct {
 	renewer  *renewer
 	uploads  uploads
 	survey   survey
+	updates  turns
 
 	secret  *secret // nil if the client sends no token
 	token   lazy[string]
@@ -58,6 +59,7 @@ func New(config Config) (*Client, error) {
 		config.lookUp = lookUp
 	}
 	c := &Client{config: config, secret: secret, backoffs: newBackoffs()}
+	c.updates.byKey = map[string]*turn{}
 	c.clusterID.Store(config.ClusterID)
 	c.closing, c.beginClosing = context.WithCancelCause(context.Background())
 	c.closed, c.stop = context.WithCancelCause(context.Background())
@@ -82,8 +84,9 @@ func (c *Client) ClusterID() uint64 {
 // Close ends all calls and watches with [ErrClosed], and stops the client's goroutines. It waits for the cluster
 // for at most a second, and always returns nil.
 //
-// Close cancels the contexts of the locks that are still held, but leaves those locks to expire, because their work
-// may still be running. To hand a lock over at once, unlock it first. Waiters leave their queues.
+// Close cancels the contexts of the locks and leases that are still held, but leaves those to expire, because their work
+// may still be running. To hand a lock over at once, unlock it first. Waiters leave their queues, and registered keys
+// are deleted.
 func (c *Client) Close() error {
 	c.closeOnce.Do(func() {
 		c.mutex.Lock()

@@ -22,6 +22,9 @@ var (
 	// ErrLockLost means that a lock or a leadership has ended, so another process may have it by now.
 	ErrLockLost = errors.New("quorate: the lock is lost")
 
+	// ErrLeaseLost means that a lease has expired or was revoked, or that this process can no longer be sure of it.
+	ErrLeaseLost = errors.New("quorate: the lease is lost")
+
 	// ErrLocked means that [Client.TryLock] has found the lock busy.
 	ErrLocked = errors.New("quorate: the lock is busy")
 
@@ -72,6 +75,8 @@ func (e *Error) Is(target error) bool {
 		return e.MaybeApplied
 	case ErrLockLost:
 		return e.Reason == ReasonLockLost
+	case ErrLeaseLost:
+		return e.Reason == ReasonLeaseNotFound
 	case ErrCompacted:
 		return e.Reason == ReasonCompacted
 	}
@@ -191,11 +196,16 @@ func interrupted(ctx context.Context, last *Error) *Error {
 	}
 
 	// The loss of a lock has its own explanation.
-	if last != nil && !errors.Is(cause, ErrLockLost) {
+	if last != nil && !isLoss(cause) {
 		e.Reason, e.RequestID = last.Reason, last.RequestID
 		e.Message += ": " + last.Message
 	}
 	return e
+}
+
+// isLoss reports whether err is about the end of a lock or a lease.
+func isLoss(err error) bool {
+	return errors.Is(err, ErrLockLost) || errors.Is(err, ErrLeaseLost)
 }
 
 func errClosed() *Error {

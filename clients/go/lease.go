@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"sync"
 	"time"
-
-	"quorate.invalid/quorate/internal/pb"
 )
 
 const (
@@ -16,6 +14,9 @@ const (
 
 	// repeatIntervalMax is how soon a renewal without a response is repeated, however long the TTL is.
 	repeatIntervalMax = 2 * time.Second
+
+	// keptTTLMin leaves a lease some time beyond its margin. The members' own minimum is usually higher.
+	keptTTLMin = 200 * time.Millisecond
 )
 
 // A lease is renewed by the client's [renewer] until its context ends.
@@ -25,6 +26,7 @@ type lease struct {
 	ttl      time.Duration
 	ctx      context.Context
 	end      context.CancelCauseFunc
+	lost     error  // ErrLockLost or ErrLeaseLost
 	answered signal // fires when a renewal has succeeded, or has been rejected
 
 	mutex     sync.Mutex
@@ -39,9 +41,17 @@ type lease struct {
 	laterAt time.Time
 }
 
+// checkTTL returns the TTL of a lease that is to be renewed, in the whole milliseconds that the cluster stores.
+func checkTTL(of string, ttl time.Duration) (time.Duration, error) {
+	if ttl < keptTTLMin {
+		return 0, errInvalid(fmt.Sprintf("the TTL of %s is %v, but must be at least %v", of, ttl, keptTTLMin))
+	}
+	return ttl.Truncate(time.Millisecond), nil
+}
+
 // keepLease starts to renew a lease whose grant was requested at the time sent. Its context has the values of ctx.
-func (c *Client) keepLease(ctx context.Context, id uint64, ttl time.Duration, sent time.Time) *lease {
-	l := &lease{client: c, id: id, ttl: ttl, askedAt: sent}
+func (c *Client) keepLease(ctx context.Context, id uint64, ttl time.Duration, sent time.Time, lost error) *lease {
+	l := &lease{client: c, id: id, ttl: ttl, lost: lost, askedAt: sent}
 	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	l.extend(sent, ttl)
 
@@ -66,7 +76,7 @@ func (l *lease) extend(sent time.Time, ttl time.Duration) {
 // reject records an error that an immediate retry would not fix.
 func (l *lease) reject(err error) {
 	if failedWith(err, ReasonLeaseNotFound) {
-		l.end(errLost("its lease has expired, or was revoked"))
+		l.lose("the lease has expired, or was revoked")
 	}
 
 	defer l.answered.fire()
@@ -154,50 +164,20 @@ func (l *lease) checkAt(now time.Time) time.Duration {
 		return remaining
 	}
 
-	why := "its lease was not renewed in time"
+	why := "the lease was not renewed in time"
 	if l.rejection != nil {
 		why += ": " + text(l.rejection)
 	} else if failure := l.client.recentFailure(); failure != nil {
 		why += ": " + failure.Message
 	}
-	l.end(errLost(why))
+	l.lose(why)
 	return remaining
+}
+
+func (l *lease) lose(why string) {
+	l.end(fmt.Errorf("%w: %s", l.lost, why))
 }
 
 func errLost(why string) error {
 	return fmt.Errorf("%w: %s", ErrLockLost, why)
-}
-
-// grant creates a lease, and returns its id. With the id 0, the cluster chooses one.
-func (c *Client) grant(ctx context.Context, id uint64, ttl time.Duration) (uint64, error) {
-	granted, err := c.write(ctx, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.LeaseGrantResponse, error) {
-		return pb.NewLeaseClient(m).Grant(ctx, grantRequest(id, ttl, seq))
-	})
-	return granted.GetId(), err
-}
-
-func grantRequest(id uint64, ttl time.Duration, seq *pb.SessionSeq) *pb.LeaseGrantRequest {
-	return &pb.LeaseGrantRequest{Id: id, TtlMs: uint64(max(ttl.Milliseconds(), 0)), WriteOptions: &pb.WriteOptions{Session: seq}}
-}
-
-// revoke ends a lease, and returns the number of keys that this has deleted.
-func (c *Client) revoke(ctx context.Context, id uint64) (uint64, error) {
-	revoked, err := c.write(ctx, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.LeaseRevokeResponse, error) {
-		return pb.NewLeaseClient(m).Revoke(ctx, &pb.LeaseRevokeRequest{Id: id, WriteOptions: &pb.WriteOptions{Session: seq}})
-	})
-	if failedWith(err, ReasonLeaseNotFound) {
-		return 0, nil
-	}
-	return revoked.GetDeleted(), err
-}
-
-// revocation returns a clean-up that tries for up to limit to end a lease that is no longer needed.
-func (c *Client) revocation(id uint64, limit time.Duration) func(context.Context) error {
-	return func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, limit)
-		defer cancel()
-
-		_, err := c.revoke(ctx, id)
-		return err
-	}
 }

@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -11,9 +10,6 @@ import (
 
 const (
 	defaultLockTTL = 10 * time.Second
-
-	// lockTTLMin leaves a lease some time beyond its margin. The members' own minimum is usually higher.
-	lockTTLMin = 200 * time.Millisecond
 
 	// keyCheckDelay is how long a lock is held before the client watches its key. Most locks are released sooner.
 	keyCheckDelay = time.Second
@@ -82,9 +78,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 // A hold is what a lock and a leadership have in common.
 type hold struct {
 	entry
-
-	releaseOnce sync.Once
-	removal     *cleanUp
+	removal removal
 }
 
 // newHold returns the hold of an entry that was intact at revision.
@@ -105,25 +99,5 @@ func (h *hold) Guard() Guard {
 }
 
 func (h *hold) release(ctx context.Context) error {
-	// Tell the work first, because the removal hands the lock over.
-	l := h.lease
-	l.check()
-	l.end(nil)
-	h.releaseOnce.Do(func() { h.removal = l.client.startCleanUp(h.removeThroughOutages) })
-
-	ctx, cancel := context.WithTimeout(ctx, l.ttl)
-	defer cancel()
-
-	var err error
-	select {
-	case <-h.removal.done:
-		err = h.removal.err
-	case <-ctx.Done():
-		err = withOutcome(interrupted(ctx, nil), true)
-	}
-
-	if cause := context.Cause(l.ctx); errors.Is(cause, ErrLockLost) {
-		return cause
-	}
-	return err
+	return h.removal.run(ctx, h.lease, h.removeThroughOutages)
 }

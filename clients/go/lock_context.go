@@ -11,13 +11,22 @@ import "context"
 //
 // It has the values of the context that acquired the lock, but not its deadline or cancellation.
 func (h *hold) Context() context.Context {
-	return checkedContext{h.lease.ctx, func() { h.lease.check() }}
+	return h.lease.checked()
 }
 
 // Join returns a context that ends when ctx or the holder's own context does, for example at a shutdown or a loss. It
 // has the values and the deadline of ctx, and reads the clock as [Lock.Context] does. Call stop once the work has ended.
 func (h *hold) Join(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
-	held := h.Context()
+	return h.lease.join(ctx)
+}
+
+// checked returns the lease's context, which reads the clock.
+func (l *lease) checked() context.Context {
+	return checkedContext{l.ctx, func() { l.check() }}
+}
+
+func (l *lease) join(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
+	held := l.checked()
 	joined, cancel := context.WithCancelCause(ctx)
 
 	check := func() {

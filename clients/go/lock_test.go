@@ -288,7 +288,7 @@ func TestAWaiterTellsEntriesFromOtherKeys(t *testing.T) {
 
 	// An etcd client's entry is named after its lease. More keys follow it than a waiter reads at first.
 	id := must(client.grant(ctx, 0, time.Hour))
-	must(client.commit(ctx, &pb.Txn{ThenOps: putEntry(fmt.Sprintf("%s/%x", name, id), "", id)}, writeOptions{}))
+	must(client.commit(ctx, &pb.Txn{ThenOps: putOnLease(fmt.Sprintf("%s/%x", name, id), "", id)}, writeOptions{}))
 	var data Txn
 	for n := range nearestKeys {
 		data.Then = append(data.Then, OpPut(fmt.Sprint(name, "/data", n), ""))

@@ -41,10 +41,6 @@ func queueKeys(name string) *pb.Keys {
 	return span{name + "/-", name + "/g"}.encode()
 }
 
-func putEntry(key, value string, lease uint64) []*pb.Op {
-	return []*pb.Op{{Op: &pb.Op_Put{Put: &pb.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease}}}}
-}
-
 // awaitTurn waits until the entry holds the lock, and returns the revision at which it was last seen intact. Only a
 // linearizable read grants the lock, because an event may be old by the time that a paused process sees it.
 func (e entry) awaitTurn(ctx context.Context) (revision uint64, err error) {
@@ -79,7 +75,7 @@ func (e entry) findBlocker(ctx context.Context) (blocker string, revision uint64
 
 	case kvs[0].GetLease() != e.lease.id:
 		// The key was overwritten. Repairing it is a change of the key, so the caller then reads the queue again.
-		repair := &pb.Txn{ThenOps: putEntry(e.guard.Key, e.value, e.lease.id)}
+		repair := &pb.Txn{ThenOps: putOnLease(e.guard.Key, e.value, e.lease.id)}
 		_, err := e.lease.client.commit(ctx, repair, collectWriteOptions([]WriteOption{WithGuard(e.guard)}))
 		return e.guard.Key, revision, err
 

@@ -11,7 +11,7 @@ const (
 	ReasonCompacted        Reason = "compacted"         // see [ErrCompacted]
 	ReasonFutureRevision   Reason = "future_revision"   // the cluster has not reached the revision
 	ReasonLockLost         Reason = "lock_lost"         // a guard has failed
-	ReasonLeaseNotFound    Reason = "lease_not_found"   // the lease has expired, or was revoked
+	ReasonLeaseNotFound    Reason = "lease_not_found"   // see [ErrLeaseLost]
 	ReasonLeaseExists      Reason = "lease_exists"      // the id of a new lease is in use
 	ReasonNoCredentials    Reason = "no_credentials"    // the cluster requires a login
 	ReasonInvalidToken     Reason = "invalid_token"     // the token is wrong, or has expired

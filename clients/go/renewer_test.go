@@ -54,7 +54,7 @@ func (m *leaseMember) KeepAlive(stream pb.Lease_KeepAliveServer) error {
 func keepAll(client *Client, count int) (leases []*lease) {
 	halfDue := time.Now().Add(-7 * time.Minute)
 	for id := range count {
-		leases = append(leases, client.keepLease(context.Background(), uint64(id+1), time.Hour, halfDue))
+		leases = append(leases, client.keepLease(context.Background(), uint64(id+1), time.Hour, halfDue, ErrLockLost))
 	}
 	go leases[0].renew(context.Background())
 	return leases
@@ -122,7 +122,7 @@ func TestARenewalThatHangsDoesNotDelayTheNext(t *testing.T) {
 		return nil
 	}}
 
-	l := member.start(t).keepLease(t.Context(), 1, time.Second, time.Now())
+	l := member.start(t).keepLease(t.Context(), 1, time.Second, time.Now(), ErrLockLost)
 	eventually(t, "the lease is renewed", func() bool { return l.check() > time.Minute })
 }
 
@@ -137,7 +137,7 @@ func TestLeasesFallIntoStepAndNoneIsRenewedLate(t *testing.T) {
 	for ms := 0; ms < 20_000; ms += 100 {
 		now := start.Add(time.Duration(ms) * time.Millisecond)
 		if ms < 2000 {
-			renewedAt[r.client.keepLease(t.Context(), 1, 10*time.Second, now)] = now
+			renewedAt[r.client.keepLease(t.Context(), 1, 10*time.Second, now, ErrLockLost)] = now
 		}
 
 		batch, _ := r.step(now)

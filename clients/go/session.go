@@ -171,7 +171,7 @@ func (c *Client) openSession() (*session, error) {
 		oldest:   1,
 		finished: map[uint64]bool{},
 	}
-	l := c.keepLease(context.Background(), s.id, sessionTTL, sent)
+	l := c.keepLease(context.Background(), s.id, sessionTTL, sent, ErrLeaseLost)
 	c.spawn(func() { c.dropWhenIdle(s, l) })
 	return s, nil
 }

@@ -14,34 +14,35 @@ import (
 // defaultTxnOpsMax is the default of the members' limits.txn_ops_max.
 const defaultTxnOpsMax = 128
 
-// commitWithTTL gives each put of a transaction a lease of its own, and commits it.
-func (c *Client) commitWithTTL(ctx context.Context, txn *pb.Txn, o writeOptions) (*pb.TxnResponse, error) {
-	allOps := slices.Concat(txn.ThenOps, txn.ElseOps)
+// An expiringPut is a put of a transaction that gets a lease of its own.
+type expiringPut struct {
+	put      *pb.PutRequest
+	ttl      time.Duration
+	isInThen bool
+}
 
+// commitWithTTL grants the leases of a transaction's expiring puts, and commits it.
+func (c *Client) commitWithTTL(ctx context.Context, txn *pb.Txn, expiring []expiringPut, o writeOptions) (*pb.TxnResponse, error) {
 	if err := c.checkLength(ctx, txn); err != nil {
 		return nil, err
 	}
 
 	for {
-		if err := c.grantLeases(ctx, allOps, *o.ttl); err != nil {
-			c.revokeUnused(allOps)
+		if err := c.grantLeases(ctx, expiring); err != nil {
+			c.revokeUnused(expiring, nil)
 			return nil, withOutcome(err, false)
 		}
 
+		// The write may take longer than its TTL, for example during an election. The caller's own leases cannot be replaced.
 		done, err := c.commit(ctx, txn, o)
-		switch {
-		case errors.Is(err, ErrUnknownOutcome):
-			// A revocation could delete a key that was written.
-		case err != nil:
-			c.revokeUnused(allOps)
-		case done.GetResult().GetSucceeded():
-			c.revokeUnused(txn.ElseOps)
-		default:
-			c.revokeUnused(txn.ThenOps)
-		}
+		hasExpired := failedWith(err, ReasonLeaseNotFound) &&
+			slices.ContainsFunc(expiring, func(e expiringPut) bool { return e.put.Lease == err.(*Error).want })
 
-		// The write may take longer than its TTL, for example during an election.
-		if !failedWith(err, ReasonLeaseNotFound) {
+		// After an unknown outcome, a revocation could delete a key that was written.
+		if !errors.Is(err, ErrUnknownOutcome) {
+			c.revokeUnused(expiring, done.GetResult())
+		}
+		if !hasExpired {
 			return done, err
 		}
 	}
@@ -68,25 +69,27 @@ func (c *Client) checkLength(ctx context.Context, txn *pb.Txn) error {
 	return nil
 }
 
-func (c *Client) grantLeases(ctx context.Context, ops []*pb.Op, ttl time.Duration) error {
-	for _, op := range ops {
-		for put := op.GetPut(); put != nil && put.Lease == 0; {
-			id, err := c.grant(ctx, ttlLeaseID(put.Key, ttl, rand.Uint64()), ttl)
+func (c *Client) grantLeases(ctx context.Context, expiring []expiringPut) error {
+	for _, e := range expiring {
+		for e.put.Lease == 0 {
+			id, err := c.grant(ctx, ttlLeaseID(e.put.Key, e.ttl, rand.Uint64()), e.ttl)
 			if err != nil && !failedWith(err, ReasonLeaseExists) {
 				return err
 			}
-			put.Lease = id
+			e.put.Lease = id
 		}
 	}
 	return nil
 }
 
-// revokeUnused takes the leases from puts that were not applied, and revokes them in the background.
-func (c *Client) revokeUnused(ops []*pb.Op) {
-	for _, op := range ops {
-		if put := op.GetPut(); put.GetLease() != 0 {
-			c.startCleanUp(c.revocation(put.Lease, sessionTTL))
-			put.Lease = 0
+// revokeUnused takes the leases from the puts that were not applied, and revokes them in the background. result is nil if
+// the transaction has not run.
+func (c *Client) revokeUnused(expiring []expiringPut, result *pb.TxnResult) {
+	for _, e := range expiring {
+		wasApplied := result != nil && result.GetSucceeded() == e.isInThen
+		if !wasApplied && e.put.Lease != 0 {
+			c.startCleanUp(c.revocation(e.put.Lease, sessionTTL))
+			e.put.Lease = 0
 		}
 	}
 }

@@ -1,7 +1,10 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -31,6 +34,7 @@ type OpResult struct {
 type Op struct {
 	kind       opKind
 	key, value string
+	lifetime   lifetime
 }
 
 type opKind int
@@ -49,6 +53,19 @@ func OpGet(key string) Op {
 // OpPut sets a key.
 func OpPut(key, value string) Op {
 	return Op{kind: opPut, key: key, value: value}
+}
+
+// WithTTL returns a put whose key expires after this time, whatever the options of the transaction say.
+func (op Op) WithTTL(ttl time.Duration) Op {
+	op.lifetime.ttl, op.lifetime.hasTTL = ttl, true
+	return op
+}
+
+// WithLease returns a put whose key is attached to a lease, whatever the options of the transaction say. With 0, the key is
+// permanent. To keep a key's TTL, pass the [KeyValue.Lease] that you have read.
+func (op Op) WithLease(id uint64) Op {
+	op.lifetime.lease, op.lifetime.hasLease = id, true
+	return op
 }
 
 // OpDelete deletes a key.
@@ -123,21 +140,21 @@ func (f Field[T]) compare(operator pb.Compare_Operator, target T) Cmp {
 // One response carries about 3 MiB of values, and Txn reads the rest from the history. If that fails after the
 // transaction has written, the error matches [ErrUnknownOutcome].
 func (c *Client) Txn(ctx context.Context, txn Txn, options ...WriteOption) (*TxnResponse, error) {
-	request := &pb.Txn{ThenOps: encodeOps(txn.Then), ElseOps: encodeOps(txn.Else)}
-	for _, condition := range txn.If {
-		if condition.compare == nil {
-			return nil, errInvalid("a comparison is empty, or has a negative number")
-		}
-		request.Compares = append(request.Compares, condition.compare)
+	return c.txn(ctx, txn, collectWriteOptions(options))
+}
+
+func (c *Client) txn(ctx context.Context, txn Txn, o writeOptions) (*TxnResponse, error) {
+	request, expiring, err := txn.encode(o.lifetime)
+	if err != nil {
+		return nil, err
 	}
 
-	o := collectWriteOptions(options)
-	commit := c.commit
-	if o.ttl != nil {
-		commit = c.commitWithTTL
+	var done *pb.TxnResponse
+	if len(expiring) > 0 {
+		done, err = c.commitWithTTL(ctx, request, expiring, o)
+	} else {
+		done, err = c.commit(ctx, request, o)
 	}
-
-	done, err := commit(ctx, request, o)
 	if err != nil {
 		return nil, err
 	}
@@ -154,22 +171,59 @@ func (c *Client) Txn(ctx context.Context, txn Txn, options ...WriteOption) (*Txn
 }
 
 func (c *Client) commit(ctx context.Context, txn *pb.Txn, o writeOptions) (*pb.TxnResponse, error) {
+	// A transaction that reads can have a large response, which would delay the other writes of a pipeline.
+	isRead := func(op *pb.Op) bool { return op.GetRange() != nil }
+	reads := slices.ContainsFunc(txn.ThenOps, isRead) || slices.ContainsFunc(txn.ElseOps, isRead)
+
 	return c.write(ctx, proto.Size(txn), func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.TxnResponse, error) {
-		return pb.NewKvClient(m).Txn(ctx, &pb.TxnRequest{Txn: txn, WriteOptions: o.forAttempt(seq)})
+		request := &pb.TxnRequest{Txn: txn, WriteOptions: o.forAttempt(seq)}
+		if reads || !c.mayPipeline(request) {
+			return pb.NewKvClient(m).Txn(ctx, request)
+		}
+
+		answer, err := c.viaPipeline(ctx, m, &pb.PipelineCall{Request: &pb.PipelineCall_Txn{Txn: request}})
+		return answer.GetTxn(), err
 	})
 }
 
-func encodeOps(ops []Op) []*pb.Op {
-	encoded := make([]*pb.Op, len(ops))
-	for i, op := range ops {
-		switch op.kind {
-		case opGet:
-			encoded[i] = &pb.Op{Op: &pb.Op_Range{Range: &pb.RangeQuery{Keys: oneKey(op.key)}}}
-		case opPut:
-			encoded[i] = &pb.Op{Op: &pb.Op_Put{Put: &pb.PutRequest{Key: []byte(op.key), Value: []byte(op.value)}}}
-		case opDelete:
-			encoded[i] = &pb.Op{Op: &pb.Op_Delete{Delete: &pb.DeleteRequest{Keys: oneKey(op.key)}}}
+// encode also returns the puts that still need a lease for their TTL. fallback applies to puts without a lifetime.
+func (t Txn) encode(fallback lifetime) (_ *pb.Txn, expiring []expiringPut, _ error) {
+	if err := fallback.check(); err != nil {
+		return nil, nil, err
+	}
+
+	var compares []*pb.Compare
+	for _, condition := range t.If {
+		if condition.compare == nil {
+			return nil, nil, errInvalid("a comparison is empty, or has a negative number")
+		}
+		compares = append(compares, condition.compare)
+	}
+
+	var ops []*pb.Op
+	for index, op := range slices.Concat(t.Then, t.Else) {
+		if op.kind != opPut && op.lifetime != (lifetime{}) {
+			return nil, nil, errInvalid("only a put can have a TTL or a lease")
+		}
+		if err := op.lifetime.check(); err != nil {
+			return nil, nil, err
+		}
+
+		op.lifetime = cmp.Or(op.lifetime, fallback)
+		ops = append(ops, op.encode())
+		if op.kind == opPut && op.lifetime.hasTTL {
+			expiring = append(expiring, expiringPut{put: ops[index].GetPut(), ttl: op.lifetime.ttl, isInThen: index < len(t.Then)})
 		}
 	}
-	return encoded
+	return &pb.Txn{Compares: compares, ThenOps: ops[:len(t.Then)], ElseOps: ops[len(t.Then):]}, expiring, nil
+}
+
+func (op Op) encode() *pb.Op {
+	switch op.kind {
+	case opPut:
+		return &pb.Op{Op: &pb.Op_Put{Put: &pb.PutRequest{Key: []byte(op.key), Value: []byte(op.value), Lease: op.lifetime.lease}}}
+	case opDelete:
+		return &pb.Op{Op: &pb.Op_Delete{Delete: &pb.DeleteRequest{Keys: oneKey(op.key)}}}
+	}
+	return &pb.Op{Op: &pb.Op_Range{Range: &pb.RangeQuery{Keys: oneKey(op.key)}}}
 }
