@@ -17,7 +17,9 @@ type acquisition struct {
 	client      *Client
 	name, value string
 	ttl         time.Duration
+	mode        lockMode
 	waits       bool
+	isCampaign  bool
 }
 
 func (c *Client) acquire(ctx context.Context, a acquisition, options []LockOption) (*hold, error) {
@@ -33,7 +35,14 @@ func (c *Client) acquire(ctx context.Context, a acquisition, options []LockOptio
 	if err != nil {
 		return nil, err
 	}
-	a.client, a.ttl = c, ttl
+	mode, err := o.mode()
+	if err != nil {
+		return nil, err
+	}
+	if a.isCampaign && !mode.isExclusive() {
+		return nil, errInvalid("an election has only one leader, so it cannot be shared or have permits")
+	}
+	a.client, a.ttl, a.mode = c, ttl, mode
 
 	// Close ends the wait, and lets the caller leave the queue.
 	if !c.delayClose() {
@@ -71,8 +80,8 @@ func (a acquisition) attempt(ctx context.Context, isFirst bool) (*hold, error) {
 	}
 
 	revision := joined.GetHeader().GetRevision()
-	e := entry{lease: a.client.keepLease(ctx, id, a.ttl, sent, ErrLockLost), name: a.name, value: a.value}
-	e.guard = Guard{Key: entryKey(a.name, id), Token: int64(revision)}
+	e := entry{lease: a.client.keepLease(ctx, id, a.ttl, sent, ErrLockLost), name: a.name, value: a.value, mode: a.mode}
+	e.guard = Guard{Key: a.mode.entryKey(a.name, id), Token: int64(revision)}
 
 	isFree := joined.GetResult().GetSucceeded()
 	if !isFree && !a.waits {
@@ -97,7 +106,7 @@ func (a acquisition) attempt(ctx context.Context, isFirst bool) (*hold, error) {
 func (a acquisition) grantAndJoin(ctx context.Context, id uint64, isFirst bool) (*pb.TxnResponse, error) {
 	txn := &pb.Txn{
 		Compares: []*pb.Compare{{Keys: queueKeys(a.name), Target: &pb.Compare_CreateRevision{CreateRevision: 0}}},
-		ThenOps:  putOnLease(entryKey(a.name, id), a.value, id),
+		ThenOps:  putOnLease(a.mode.entryKey(a.name, id), a.value, id),
 	}
 	if a.waits {
 		txn.ElseOps = txn.ThenOps
@@ -108,7 +117,7 @@ func (a acquisition) grantAndJoin(ctx context.Context, id uint64, isFirst bool) 
 // try asks a member for the lock, because the keys under its name need not be entries. A lease has only one entry in a
 // queue, so repeating the request is harmless.
 func (a acquisition) try(ctx context.Context, id uint64) (_ Guard, revision uint64, _ error) {
-	request := &pb.LockAcquireRequest{Name: []byte(a.name), SessionId: id, Value: []byte(a.value)}
+	request := &pb.LockAcquireRequest{Name: []byte(a.name), SessionId: id, Mode: a.mode.encode(), Value: []byte(a.value)}
 	tried, err := a.client.call(ctx, plan{}, func(ctx context.Context, m *member) (*pb.LockTryAcquireResponse, error) {
 		return pb.NewLockClient(m).TryAcquire(ctx, request)
 	})

@@ -22,8 +22,9 @@ type Leader struct {
 
 // Campaign waits until the caller leads the election name, and publishes value to its observers. An election is a lock
 // with a value, so everything that [Client.Lock] says applies. Call [Leadership.Resign] afterwards.
+// [Client.Elect] does both, and campaigns again after a loss.
 func (c *Client) Campaign(ctx context.Context, name, value string, options ...LockOption) (*Leadership, error) {
-	h, err := c.acquire(ctx, acquisition{name: name, value: value, waits: true}, options)
+	h, err := c.acquire(ctx, acquisition{name: name, value: value, waits: true, isCampaign: true}, options)
 	if err != nil {
 		return nil, err
 	}

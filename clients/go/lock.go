@@ -19,7 +19,8 @@ const (
 type LockOption func(*lockOptions)
 
 type lockOptions struct {
-	ttl time.Duration
+	ttl   time.Duration
+	modes []lockMode
 }
 
 // WithLockTTL sets how long a lock outlives a holder that has died. A holder survives an outage of about three
@@ -33,8 +34,10 @@ type Lock struct {
 	*hold
 }
 
-// Lock waits until it holds the exclusive lock name. Callers get the lock in order of arrival, whichever client they
-// use. Each call has its own lease, so goroutines that share a client exclude each other too, and a holder that asks
+// Lock waits until it holds the lock name, which is exclusive unless you pass [WithShared] or [WithPermits].
+//
+// Callers get the lock in order of arrival, whichever client they use.
+// Each call has its own lease, so goroutines that share a client exclude each other too, and a holder that asks
 // again waits for itself.
 //
 // ctx limits only the wait, and leaving the queue can take a second more. The work belongs under [Lock.Context].
@@ -87,8 +90,8 @@ func newHold(e entry, revision uint64) *hold {
 	return &hold{entry: e}
 }
 
-// Token returns the fencing token. Each holder has a higher one than the last, so another system can reject a former
-// holder by remembering the highest token that it has seen.
+// Token returns the fencing token. Each holder of an exclusive lock has a higher one than the last, so another system
+// can reject a former holder by remembering the highest token that it has seen.
 func (h *hold) Token() int64 {
 	return h.guard.Token
 }
