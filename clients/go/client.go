@@ -19,6 +19,7 @@ type Client struct {
 	backoffs *backoffs
 	watches  *watchHub
 	renewer  *renewer
+	sampler  *sampler
 	uploads  uploads
 	survey   survey
 	updates  turns
@@ -64,7 +65,7 @@ func New(config Config) (*Client, error) {
 	c.closing, c.beginClosing = context.WithCancelCause(context.Background())
 	c.closed, c.stop = context.WithCancelCause(context.Background())
 
-	c.renewer, c.watches = newRenewer(c), newWatchHub(c)
+	c.renewer, c.watches, c.sampler = newRenewer(c), newWatchHub(c), newSampler(c)
 	c.spawn(c.watches.run)
 	c.spawn(c.renewer.run)
 

@@ -2,8 +2,6 @@ package quorate
 
 import (
 	"context"
-	"errors"
-	"iter"
 
 	"quorate.invalid/quorate/internal/pb"
 )
@@ -18,6 +16,9 @@ type Leadership struct {
 type Leader struct {
 	Value string // from Campaign or Proclaim, such as an address
 	Token int64  // the fencing token
+
+	// OutOfContact means that an observer cannot tell who leads. It is set only with [WithContactReports].
+	OutOfContact bool
 }
 
 // Campaign waits until the caller leads the election name, and publishes value to its observers. An election is a lock
@@ -68,39 +69,4 @@ func (c *Client) leader(ctx context.Context, name string) (_ Leader, revision in
 
 	kv := keyValueOf(found.GetLeader())
 	return Leader{Value: kv.Value, Token: kv.CreateRevision}, int64(found.GetHeader().GetRevision()), err
-}
-
-// Observe reports the current leader of an election, and then the new one after each change of the leader or its
-// value. The zero Leader means that there is none. A leader that comes and goes quickly may be skipped.
-//
-// Unless you leave the loop, its last element is an error, such as that of ctx.
-func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[Leader, error] {
-	// Election.Observe sends nothing while the leader stays, so it could not be told from a paused member.
-	return func(yield func(Leader, error) bool) {
-		var last *Leader
-		for {
-			leader, revision, err := c.leader(ctx, name)
-			if err != nil {
-				yield(Leader{}, err)
-				return
-			}
-
-			if (last == nil || leader != *last) && !yield(leader, nil) {
-				return
-			}
-			last = &leader
-
-			if err := c.waitForChange(ctx, name+"/", revision); err != nil && !errors.Is(err, ErrCompacted) {
-				yield(Leader{}, err)
-				return
-			}
-		}
-	}
-}
-
-func (c *Client) waitForChange(ctx context.Context, prefix string, after int64) error {
-	for _, err := range c.WatchPrefix(ctx, prefix, after+1) {
-		return err
-	}
-	return nil
 }

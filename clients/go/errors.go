@@ -34,7 +34,7 @@ var (
 	// ErrCompacted means that the cluster no longer has the requested revision. Read the current keys instead.
 	ErrCompacted = errors.New("quorate: the revision was compacted")
 
-	// ErrClosed means that [Client.Close] was called.
+	// ErrClosed means that [Client.Close] or [Mirror.Close] was called.
 	ErrClosed = errors.New("quorate: the client is closed")
 )
 

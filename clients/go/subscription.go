@@ -22,11 +22,13 @@ const (
 
 // A subscription is one watch. It keeps its position while it moves from stream to stream.
 type subscription struct {
-	hub      *watchHub
-	keys     *pb.Keys
-	progress time.Duration
-	seen     uint64        // the client's newest revision when the watch began, which a lagging member may lack
-	ready    chan struct{} // notified when poll has a result
+	hub           *watchHub
+	keys          *pb.Keys
+	progress      time.Duration
+	seen          uint64        // the client's newest revision when the watch began, which a lagging member may lack
+	ready         chan struct{} // notified when poll has a result
+	wantsPrev     bool          // whether events carry the previous values
+	wantsProgress bool          // whether a progress report notifies ready too
 
 	// The hub's mutex guards the rest.
 	id          uint64 // its id on the current stream, or 0
@@ -56,6 +58,45 @@ func (s *subscription) receive(ctx context.Context) (change, error) {
 			return next, err
 		}
 		s.hub.await(ctx, s.ready)
+	}
+}
+
+// receiveOrWake is like receive, but also returns after any other notification of ready, such as a progress report. The
+// change then has no events, and its revision is the subscription's position.
+func (s *subscription) receiveOrWake(ctx context.Context) (change, error) {
+	if err := s.hub.checkOpen(ctx); err != nil {
+		return change{}, err
+	}
+	if next, ok, err := s.poll(); ok {
+		return next, err
+	}
+
+	s.hub.await(ctx, s.ready)
+	if next, ok, err := s.poll(); ok {
+		return next, err
+	}
+	return change{revision: s.position()}, nil
+}
+
+// position returns the revision up to which the consumer has received all changes, or 0 if that is not known yet.
+func (s *subscription) position() uint64 {
+	s.hub.mutex.Lock()
+	defer s.hub.mutex.Unlock()
+
+	if len(s.unread) > 0 {
+		return s.unread[0].revision - 1
+	}
+	return max(s.next, 1) - 1
+}
+
+// prompt asks the member for a progress report.
+func (s *subscription) prompt() {
+	s.hub.mutex.Lock()
+	defer s.hub.mutex.Unlock()
+
+	if s.id != 0 {
+		s.hub.prompted[s] = struct{}{}
+		notify(s.hub.wake)
 	}
 }
 
@@ -116,6 +157,7 @@ func (s *subscription) request() *pb.WatchRequest {
 		WatchId:            s.id,
 		Keys:               s.keys,
 		StartRevision:      s.next,
+		PrevKv:             s.wantsPrev,
 		ProgressIntervalMs: uint64(s.progress.Milliseconds()),
 		Fragment:           true,
 	})
@@ -138,6 +180,9 @@ func (s *subscription) handle(r *pb.WatchResponse) {
 		return
 	case r.GetProgress():
 		s.next = max(s.next, revision+1)
+		if s.wantsProgress {
+			notify(s.ready)
+		}
 		return
 	case revision < s.next:
 		return
@@ -147,6 +192,7 @@ func (s *subscription) handle(r *pb.WatchResponse) {
 	s.partial.events = append(s.partial.events, r.GetEvents()...)
 	for _, event := range r.GetEvents() {
 		s.partial.bytes += eventBytes + len(event.GetKv().GetKey()) + len(event.GetKv().GetValue())
+		s.partial.bytes += len(event.GetPrevKv().GetKey()) + len(event.GetPrevKv().GetValue())
 	}
 	if r.GetFragment() {
 		return

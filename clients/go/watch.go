@@ -1,7 +1,6 @@
 package quorate
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -23,12 +22,50 @@ const (
 type WatchResponse struct {
 	Revision int64
 	Events   []Event
+
+	// OutOfContact is set only with [WithContactReports], in a response without events.
+	OutOfContact bool
 }
 
 // An Event is a change of a key.
 type Event struct {
 	KeyValue // after a deletion, only Key and ModRevision are set
 	Deleted  bool
+
+	// PrevKV is the key before the change. It is nil without [WithPrevKV], if the change has created the key, and if a
+	// compaction has discarded that version. A key that was created has Version 1.
+	PrevKV *KeyValue
+}
+
+// A WatchOption configures [Client.Watch], [Client.WatchPrefix] or [Client.Observe].
+type WatchOption func(*watchOptions)
+
+type watchOptions struct {
+	wantsPrev, reportsContact bool
+}
+
+// WithPrevKV makes each event of a watch carry the key's previous value, in [Event.PrevKV].
+func WithPrevKV() WatchOption {
+	return func(o *watchOptions) { o.wantsPrev = true }
+}
+
+// WithContactReports makes a watch or an observer report when it is out of contact, which otherwise looks as if nothing
+// changed. That is the case when it may lack a write that is five seconds old, because the cluster is unreachable or has no
+// quorum, or because the loop is too slow.
+//
+// A watch then gets a response without events that has OutOfContact set, and another without it once it has caught up. It
+// misses no change in between. An observer gets a [Leader] that has only OutOfContact set, and later the current leader.
+//
+// This costs the client one linearizable read a second, for all its watches and mirrors together.
+func WithContactReports() WatchOption {
+	return func(o *watchOptions) { o.reportsContact = true }
+}
+
+func collectWatchOptions(options []WatchOption) (o watchOptions) {
+	for _, option := range options {
+		option(&o)
+	}
+	return o
 }
 
 // Watch reports each change of a key once and in order, beginning at the revision start. To continue from a read, pass
@@ -41,25 +78,31 @@ type Event struct {
 // If its member fails or is cut off, the watch resumes on another. Unless you leave the loop, its last element is
 // an error: that of ctx, or [ErrCompacted] if the changes are no longer available, for example. All watches of a client
 // share one stream, and a slow loop delays no others.
-func (c *Client) Watch(ctx context.Context, key string, start int64) iter.Seq2[WatchResponse, error] {
-	return c.watch(ctx, oneKey(key), key, start)
+//
+// During an outage, a watch waits silently, unless you pass [WithContactReports].
+func (c *Client) Watch(ctx context.Context, key string, start int64, options ...WatchOption) iter.Seq2[WatchResponse, error] {
+	return c.watch(ctx, oneKey(key), key, start, collectWatchOptions(options))
 }
 
 // WatchPrefix is like [Client.Watch], for all keys that begin with prefix.
-func (c *Client) WatchPrefix(ctx context.Context, prefix string, start int64) iter.Seq2[WatchResponse, error] {
-	return c.watch(ctx, withPrefix(prefix), cmp.Or(prefix, "\x00"), start)
+func (c *Client) WatchPrefix(ctx context.Context, prefix string, start int64, options ...WatchOption) iter.Seq2[WatchResponse, error] {
+	return c.watch(ctx, withPrefix(prefix), firstKeyOf(prefix), start, collectWatchOptions(options))
 }
 
 // watch needs the first of the keys, which a user who may watch them may also read.
-func (c *Client) watch(ctx context.Context, keys *pb.Keys, firstKey string, start int64) iter.Seq2[WatchResponse, error] {
+func (c *Client) watch(ctx context.Context, keys *pb.Keys, firstKey string, start int64, o watchOptions) iter.Seq2[WatchResponse, error] {
 	return func(yield func(WatchResponse, error) bool) {
 		if err := c.checkWatch(ctx, firstKey, start); err != nil {
 			yield(WatchResponse{}, err)
 			return
 		}
 
-		s := c.watches.subscribe(keys, uint64(start), progressInterval, make(chan struct{}, 1))
-		defer s.close()
+		s := &subscription{keys: keys, progress: progressInterval, ready: make(chan struct{}, 1), next: uint64(start)}
+		s.wantsPrev, s.wantsProgress = o.wantsPrev, o.reportsContact
+		if o.reportsContact {
+			s.progress = confirmInterval
+		}
+		defer c.watches.add(s).close()
 
 		// The watch does not wait for this read, because it needs no quorum.
 		if start == 0 || uint64(start) > c.revision.Load()+1 {
@@ -68,16 +111,53 @@ func (c *Client) watch(ctx context.Context, keys *pb.Keys, firstKey string, star
 			c.spawn(func() { c.checkStart(ctx, s, firstKey, uint64(start)) })
 		}
 
-		for {
-			change, err := s.receive(ctx)
-			if err != nil {
-				yield(WatchResponse{}, err)
-				return
-			}
-			if !yield(watchResponseOf(change), nil) {
-				return
-			}
+		var err error
+		if o.reportsContact {
+			err = c.relayWithContact(ctx, s, firstKey, yield)
+		} else {
+			err = relay(ctx, s, yield)
 		}
+		if err != nil {
+			yield(WatchResponse{}, err)
+		}
+	}
+}
+
+// relay passes the changes of s to a loop. It returns nil if the loop has ended.
+func relay(ctx context.Context, s *subscription, yield func(WatchResponse, error) bool) error {
+	for {
+		change, err := s.receive(ctx)
+		if err != nil || !yield(watchResponseOf(change), nil) {
+			return err
+		}
+	}
+}
+
+// relayWithContact is like relay, but also reports each loss and return of the contact.
+func (c *Client) relayWithContact(ctx context.Context, s *subscription, key string, yield func(WatchResponse, error) bool) error {
+	// A new watch gets the usual time for its first confirmation.
+	k := &contact{key: key, wake: func() { notify(s.ready) }}
+	k.restart(sample{revision: s.position(), at: time.Now()})
+	defer c.sampler.track(k)()
+
+	for wasInContact := true; ; {
+		change, err := s.receiveOrWake(ctx)
+		if err != nil || len(change.events) > 0 && !yield(watchResponseOf(change), nil) {
+			return err
+		}
+
+		k.advance(change.revision)
+		reached, isGoneBack := k.position()
+		if isGoneBack {
+			message := fmt.Sprintf("the watch is at revision %d, which the cluster has not reached: read the keys again", reached)
+			return &Error{Reason: ReasonFutureRevision, Message: message}
+		}
+
+		isInContact := k.isInContact()
+		if isInContact != wasInContact && !yield(WatchResponse{Revision: int64(reached), OutOfContact: !isInContact}, nil) {
+			return nil
+		}
+		wasInContact = isInContact
 	}
 }
 
@@ -111,6 +191,9 @@ func watchResponseOf(change change) WatchResponse {
 	events := make([]Event, len(change.events))
 	for i, event := range change.events {
 		events[i] = Event{KeyValue: keyValueOf(event.GetKv()), Deleted: event.GetDeleted()}
+		if prev := event.GetPrevKv(); prev != nil {
+			events[i].PrevKV = new(keyValueOf(prev))
+		}
 	}
 	return WatchResponse{Revision: int64(change.revision), Events: events}
 }

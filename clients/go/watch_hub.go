@@ -19,6 +19,7 @@ type watchHub struct {
 	unsent         map[*subscription]struct{} // those that the stream has yet to create
 	byID           map[uint64]*subscription   // those on the stream
 	cancelled      []uint64                   // the ids that the stream has yet to cancel
+	prompted       map[*subscription]struct{} // those for which the stream has yet to request a progress report
 	lastID         uint64
 	unreadBytes    int
 	unreadBytesMax int                // of one subscription
@@ -27,12 +28,13 @@ type watchHub struct {
 
 func newWatchHub(c *Client) *watchHub {
 	return &watchHub{
-		client: c,
-		wake:   make(chan struct{}, 1),
-		all:    map[*subscription]struct{}{},
-		unsent: map[*subscription]struct{}{},
-		byID:   map[uint64]*subscription{},
-		lastID: scoutID,
+		client:   c,
+		wake:     make(chan struct{}, 1),
+		all:      map[*subscription]struct{}{},
+		unsent:   map[*subscription]struct{}{},
+		byID:     map[uint64]*subscription{},
+		prompted: map[*subscription]struct{}{},
+		lastID:   scoutID,
 
 		unreadBytesMax: unreadBytesMax,
 	}
@@ -41,10 +43,15 @@ func newWatchHub(c *Client) *watchHub {
 // subscribe watches keys from the revision start, or from the member's next one if that is 0. Several subscriptions may
 // share ready, which needs a buffer of one. The caller must close the result.
 func (h *watchHub) subscribe(keys *pb.Keys, start uint64, progress time.Duration, ready chan struct{}) *subscription {
+	return h.add(&subscription{keys: keys, progress: progress, ready: ready, next: start})
+}
+
+// add is like subscribe, for a subscription with further settings.
+func (h *watchHub) add(s *subscription) *subscription {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 
-	s := &subscription{hub: h, keys: keys, progress: progress, seen: h.client.revision.Load(), ready: ready, next: start}
+	s.hub, s.seen = h, h.client.revision.Load()
 	h.all[s] = struct{}{}
 	h.attach(s)
 	return s
@@ -94,6 +101,13 @@ func (h *watchHub) takeRequests() (requests []*pb.WatchRequest) {
 		requests = append(requests, s.request())
 	}
 	clear(h.unsent)
+
+	for s := range h.prompted {
+		if s.id != 0 {
+			requests = append(requests, progressRequest(s.id))
+		}
+	}
+	clear(h.prompted)
 	return requests
 }
 
@@ -184,6 +198,7 @@ func (h *watchHub) attach(s *subscription) {
 // detach takes s off the stream. A member sends an incomplete revision again when s returns.
 func (h *watchHub) detach(s *subscription) {
 	delete(h.unsent, s)
+	delete(h.prompted, s)
 	if s.id != 0 {
 		delete(h.byID, s.id)
 		h.cancelled = append(h.cancelled, s.id)

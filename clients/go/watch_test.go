@@ -205,3 +205,10 @@ func TestAStreamToAnotherClusterCarriesNoWatch(t *testing.T) {
 	client.clusterID.Store(s.GetHeader().GetClusterId() + 1)
 	equal(t, client.watches.serve(s) != nil, true)
 }
+
+func (c *Client) waitForChange(ctx context.Context, prefix string, after int64) error {
+	for _, err := range c.WatchPrefix(ctx, prefix, after+1) {
+		return err
+	}
+	return nil
+}
