@@ -43,7 +43,27 @@ func TestCloseEndsEverythingAndLeavesNoGoroutine(t *testing.T) {
 	watcher := inBackground(func() (bool, error) { return false, client.waitForChange(ctx, "quiet", lock.Token()) })
 	waitForQueue(t, client, name, 2)
 
+	kept := must(client.Lease(ctx, time.Hour))
+	registration := must(client.Register(ctx, name+"-worker", "", time.Hour))
+	mirror := must(client.Mirror(ctx, name))
+	must(client.Get(ctx, name, WithRoute(RouteNearest)))
+	leads := make(chan struct{})
+	candidate := inBackground(func() (bool, error) {
+		return false, client.Elect(ctx, name+"-election", "", func(ctx context.Context, _ *Leadership) error {
+			close(leads)
+			<-ctx.Done()
+			return nil
+		})
+	})
+	<-leads
+
 	client.Close()
+	is(t, context.Cause(kept.Context()), ErrClosed)
+	is(t, errorOf(candidate()), ErrClosed)
+	is(t, errorOf(mirror.Sync(ctx)), ErrClosed)
+	is(t, errorOf(client.Register(ctx, name, "", time.Hour)), ErrClosed)
+	is(t, errorOf(client.Status(ctx)), ErrClosed)
+	equal(t, registration.IsRegistered() || mirror.IsInContact(), false)
 	is(t, context.Cause(lock.Context()), ErrClosed)
 	is(t, errorOf(waiter()), ErrClosed)
 	is(t, errorOf(watcher()), ErrClosed)
@@ -53,7 +73,9 @@ func TestCloseEndsEverythingAndLeavesNoGoroutine(t *testing.T) {
 	eventually(t, "the goroutines have ended", func() bool { return runtime.NumGoroutine() <= before })
 
 	// The holder's work may still be running, so only the waiter has left.
-	waitForQueue(t, connect(t, shared.Endpoints...), name, 1)
+	other := connect(t, shared.Endpoints...)
+	waitForQueue(t, other, name, 1)
+	waitForKey(t, other, name+"-worker", "missing")
 }
 
 func TestCallsPassAnEndpointThatIsSilentDownOrAnotherProgram(t *testing.T) {

@@ -192,3 +192,19 @@ func waitForQueue(t *testing.T, client *Client, name string, length int) {
 		return len(must(client.List(t.Context(), name+"/")).KVs) == length
 	})
 }
+
+// waitForKey waits until a key has this value, or is "missing".
+func waitForKey(t *testing.T, client *Client, key, want string) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("%s is %s", key, want), func() bool {
+		got := must(client.Get(t.Context(), key))
+		return got.Found && got.Value == want || !got.Found && want == "missing"
+	})
+}
+
+// expire leaves a lease as a process finds it after a long pause, before any timer has fired.
+func expire(l *lease) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.deadline = time.Now()
+}

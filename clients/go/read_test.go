@@ -67,12 +67,27 @@ func TestBadReadsAreRejected(t *testing.T) {
 		{WithLevel(Bounded)},
 		{WithMaxAge(-time.Second)},
 		{WithRevision(-1)},
+		{WithRoute("closest")},
+		{WithRoute(RouteMember(0))},
+		{WithLimit(0)},
+		{WithRange("b", "a")},
 		{WithMaxAge(time.Second), WithLevel(Eventual)},
 		{WithMinRevision(1), WithLevel(Eventual)},
 	} {
 		hasReason(t, errorOf(client.Get(ctx, key, options...)), "invalid")
 		hasReason(t, errorOf(client.List(ctx, key, options...)), "invalid")
+		hasReason(t, errorOf(client.Count(ctx, key, options...)), "invalid")
+		hasReason(t, errorOf(client.Mirror(ctx, key, options...)), "invalid")
+		hasReason(t, errorOf(pull(t, client.Stream(ctx, key, options...))()), "invalid")
 	}
+
+	for _, option := range []ReadOption{WithLimit(1), WithRange("a", "b"), WithAfter("a"), WithDescending()} {
+		hasReason(t, errorOf(client.Get(ctx, key, option)), "invalid")
+		hasReason(t, errorOf(client.Mirror(ctx, key, option)), "invalid")
+	}
+	hasReason(t, errorOf(client.Count(ctx, key, WithLimit(1))), "invalid")
+	hasReason(t, errorOf(client.Mirror(ctx, key, WithKeysOnly())), "invalid")
+	hasReason(t, errorOf(client.Mirror(ctx, key, WithRevision(1))), "invalid")
 	hasReason(t, errorOf(client.Get(ctx, "")), "invalid")
 }
 

@@ -1,0 +1,176 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"quorate.invalid/quorate/internal/pb"
+)
+
+// modeOptions has an option for each letter: exclusive, shared, or a number of permits.
+var modeOptions = map[rune][]LockOption{'x': nil, 's': {WithShared()}, '1': {WithPermits(1)}, '2': {WithPermits(2)}}
+
+// joinQueue writes an entry as Lock does, without waiting for its turn.
+func joinQueue(ctx context.Context, client *Client, name string, letter rune) entry {
+	var o lockOptions
+	for _, option := range modeOptions[letter] {
+		option(&o)
+	}
+
+	e := entry{lease: must(client.Lease(ctx, time.Minute)).lease, name: name, mode: must(o.mode())}
+	e.guard.Key = e.mode.entryKey(name, e.lease.id)
+	e.guard.Token = must(client.Put(ctx, e.guard.Key, "", WithLease(e.lease.id))).Revision
+	return e
+}
+
+func TestTheClientAndTheMembersAgreeOnWhoHolds(t *testing.T) {
+	ctx, client, prefix := begin(t)
+	for _, modes := range []string{"xxs2", "ssxs", "ss2s", "2222", "22s2", "2x2", "1212", "21"} {
+		name := prefix + modes
+		var entries []entry
+		for _, letter := range modes {
+			entries = append(entries, joinQueue(ctx, client, name, letter))
+		}
+
+		queue := must(client.call(ctx, plan{}, func(ctx context.Context, m *member) (*pb.LockInspectResponse, error) {
+			return pb.NewLockClient(m).Inspect(ctx, &pb.LockInspectRequest{Name: []byte(name)})
+		}))
+		for index, e := range entries {
+			blockers := must(e.findPosition(ctx)).blockers
+			equal(t, len(blockers) == 0, queue.GetEntries()[index].GetHolds())
+			equal(t, must(e.askForBlockers(ctx)), blockers)
+		}
+	}
+}
+
+func TestTryLockInEveryPairOfModes(t *testing.T) {
+	ctx, client, name := begin(t)
+	for held, heldOptions := range modeOptions {
+		first := must(client.TryLock(ctx, name, heldOptions...))
+		for asked, options := range modeOptions {
+			second, err := client.TryLock(ctx, name, options...)
+			if pair := string(held) + string(asked); pair == "ss" || pair == "12" || pair == "22" {
+				is(t, must(second, err).Unlock(ctx), nil)
+			} else {
+				is(t, err, ErrLocked)
+			}
+		}
+		is(t, first.Unlock(ctx), nil)
+		waitForQueue(t, client, name, 0)
+	}
+}
+
+func TestASemaphoreNeverHasMoreHoldersThanPermits(t *testing.T) {
+	ctx, client, name := begin(t)
+	var holders atomic.Int64
+	var callers sync.WaitGroup
+
+	// The first holders stay until the queue is long enough for both ways of waiting.
+	const count = nearestSharedKeys + 8
+	isFull := make(chan struct{})
+	for range count {
+		callers.Go(func() {
+			permit := must(client.Lock(ctx, name, WithPermits(3), WithLockTTL(time.Minute)))
+			if holders.Add(1) > 3 {
+				t.Error("the semaphore has too many holders")
+			}
+			<-isFull
+			holders.Add(-1)
+			must(0, permit.Unlock(ctx))
+		})
+	}
+
+	waitForQueue(t, client, name, count)
+	eventually(t, "all permits are taken", func() bool { return holders.Load() == 3 })
+	close(isFull)
+	callers.Wait()
+}
+
+func TestAWaiterGetsThePermitOfAnyHolder(t *testing.T) {
+	ctx, client, name := begin(t)
+	lock := func() (*Lock, error) { return client.Lock(ctx, name, WithPermits(2)) }
+	oldest, newest := must(lock()), must(lock())
+
+	// The oldest holder stays, while the other permit passes down the queue.
+	var waiters []func() (*Lock, error)
+	for i := range 3 {
+		waiters = append(waiters, inBackground(lock))
+		waitForQueue(t, client, name, 3+i)
+	}
+	for _, waiter := range waiters {
+		is(t, newest.Unlock(ctx), nil)
+		is(t, errorOf(client.Put(ctx, name, "", WithGuard(newest.Guard()))), ErrLockLost)
+		newest = must(waiter())
+	}
+
+	last := inBackground(lock)
+	waitForQueue(t, client, name, 3)
+	is(t, oldest.Unlock(ctx), nil)
+	must(client.Put(ctx, name, "", WithGuard(must(last()).Guard())))
+}
+
+func TestASharedCallerSeesAHolderBeyondWhatItReads(t *testing.T) {
+	ctx, client, prefix := begin(t)
+	kept := must(client.Lease(ctx, time.Minute))
+
+	for index, holder := range []string{fmt.Sprintf("%016xx", kept.ID()), fmt.Sprintf("%x", kept.ID())} { // ours, and etcd's
+		name := fmt.Sprint(prefix, index)
+		must(client.Put(ctx, name+"/"+holder, "", WithLease(kept.ID())))
+		equal(t, must(joinQueue(ctx, client, name, 's').findPosition(ctx)).blockers, []string{name + "/" + holder})
+
+		var others Txn
+		for i := range nearestSharedKeys {
+			others.Then = append(others.Then, OpPut(fmt.Sprintf("%s/%016xs", name, i+1), ""))
+		}
+		must(client.Txn(ctx, others))
+		last := joinQueue(ctx, client, name, 's')
+		equal(t, must(last.findPosition(ctx)).blockers, []string{name + "/" + holder})
+
+		must(client.Delete(ctx, name+"/"+holder))
+		must(last.awaitTurn(ctx))
+	}
+}
+
+func TestModesAreSharedWithTheCommandLine(t *testing.T) {
+	for flag, option := range map[string]LockOption{"--shared": WithShared(), "--permits=2": WithPermits(2)} {
+		t.Run(flag, func(t *testing.T) {
+			ctx, client, name := begin(t)
+			first := must(client.Lock(ctx, name, option))
+
+			// The command holds the lock beside the first holder, until its input is closed.
+			command := shared.Command("lock", flag, name, "--", "sh", "-c", "echo; cat")
+			input, output := must(command.StdinPipe()), must(command.StdoutPipe())
+			must(0, command.Start())
+			defer command.Wait()
+			defer input.Close()
+			must(output.Read(make([]byte, 1)))
+
+			third, err := client.TryLock(ctx, name, option)
+			equal(t, errors.Is(err, ErrLocked), strings.Contains(flag, "permits"))
+			if err == nil {
+				is(t, third.Unlock(ctx), nil)
+			}
+
+			is(t, first.Unlock(ctx), nil)
+			is(t, must(client.Lock(ctx, name, option)).Unlock(ctx), nil)
+			is(t, errorOf(client.TryLock(ctx, name)), ErrLocked)
+			input.Close()
+			must(client.Lock(ctx, name))
+		})
+	}
+}
+
+func TestBadModesAreRejected(t *testing.T) {
+	ctx, client, name := begin(t)
+	for _, options := range [][]LockOption{{WithPermits(0)}, {WithPermits(-1)}, {WithPermits(permitsMax + 1)}, {WithShared(), WithPermits(2)}} {
+		hasReason(t, errorOf(client.Lock(ctx, name, options...)), ReasonInvalid)
+	}
+	hasReason(t, errorOf(client.Campaign(ctx, name, "", WithShared())), ReasonInvalid)
+	hasReason(t, client.Elect(ctx, name, "", nil, WithPermits(2)), ReasonInvalid)
+}
