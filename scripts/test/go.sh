@@ -1,7 +1,8 @@
 #!/bin/sh
 # Tests the Go module on real members. scripts/check/scripts.sh lints it.
 #   scripts/test/go.sh test [ARGS…]      runs its tests with the race detector; ARGS go to `go test`
-#   scripts/test/go.sh torture [ARGS…]   runs it through `quorate torture`; ARGS go to each run
+#   scripts/test/go.sh torture [ARGS…]   runs the scheduler example through faults, and the module through
+#                                        `quorate torture`; ARGS go to each run of that
 # The members run QUORATE_BIN, or else the slow tests' build.
 set -eu
 cd "$(dirname "$0")/../.."
@@ -19,8 +20,10 @@ export QUORATE_BIN
 if [ "$task" = test ]; then
     # The race detector needs its own build of every dependency, which is faster without optimizations. Most tests wait
     # rather than compute, so many run at once.
-    exec go test -C clients/go -trimpath -race -gcflags 'all=-N -l -dwarf=false' -vet=off -count 1 -parallel 8 "$@" . ./examples/worker
+    exec go test -C clients/go -trimpath -race -gcflags 'all=-N -l -dwarf=false' -vet=off -count 1 -parallel 8 -short "$@" . ./examples/...
 fi
+
+go test -C clients/go -trimpath -vet=off -count 1 ./examples/scheduler
 
 work=target/torture/go
 rm -rf $work

@@ -4,6 +4,9 @@ package main
 import (
 	"context"
 	"log"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"quorate.invalid/quorate"
@@ -14,11 +17,22 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	leader, err := client.Campaign(context.Background(), "jobs/report", "worker")
-	for err == nil {
-		log.Printf("leading with token %d", leader.Token())
-		time.Sleep(time.Second) // the work
-		_, err = client.Put(leader.Context(), "report", time.Now().String(), quorate.WithGuard(leader.Guard()))
+	defer client.Close()
+
+	shutdown, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+
+	err = client.Elect(shutdown, "jobs/report", "worker", func(ctx context.Context, leader *quorate.Leadership) error {
+		for ctx.Err() == nil {
+			log.Printf("leading with token %d", leader.Token())
+			time.Sleep(time.Second) // the work
+			if _, err := client.Put(ctx, "report", time.Now().String(), quorate.WithGuard(leader.Guard())); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if shutdown.Err() == nil {
+		log.Fatal(err)
 	}
-	log.Fatal(err)
 }
