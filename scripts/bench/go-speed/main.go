@@ -1,144 +1,67 @@
-// Compares the rates of the Go module and of etcd's client. The two take turns, so that noise affects both.
+// Compares the Go module with etcd's client. go-speed.sh runs it on Quorate, and then on etcd.
 package main
 
 import (
-	"context"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"log"
-	"slices"
+	"os"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
 
 	"quorate.invalid/quorate"
 )
 
-const callersMax = 64
-
-// An operation is what one caller repeats.
-type operation func(caller int) error
-
-type workload struct {
-	name         string
-	callers      []int
-	module, etcd operation
-}
-
 func main() {
 	endpoints := flag.String("endpoints", "", "the members, separated by commas")
-	rounds := flag.Int("rounds", 21, "the turns of each client")
+	pids := flag.String("pids", "", "their process ids, separated by commas")
+	costsFile := flag.String("costs", "", "the file that takes the module's CPU times to the run on etcd")
+	isOnEtcd := flag.Bool("on-etcd", false, "whether the members are etcd's")
+	rounds := flag.Int("rounds", 15, "the turns of each client for a rate")
 	duration := flag.Duration("time", 200*time.Millisecond, "the length of a turn")
 	flag.Parse()
 
 	members := strings.Split(*endpoints, ",")
-	module := must(quorate.New(quorate.Config{Endpoints: members}))
-	defer module.Close()
-	etcd := must(clientv3.New(clientv3.Config{Endpoints: members, Logger: zap.NewNop()}))
+	meter := meter{pids: strings.Split(*pids, ","), turn: *duration}
+	etcd := connectEtcd(members)
 	defer etcd.Close()
 
-	fmt.Println("| operations per second (medians) | callers | Go module | etcd's client | ratio | middle half of the ratios |")
-	fmt.Println("|---|---|---|---|---|---|")
-	for _, w := range workloads(module, etcd) {
-		for _, callers := range w.callers {
-			// The first turns open connections and sessions.
-			rate(w.module, callers, *duration)
-			rate(w.etcd, callers, *duration)
-
-			var ours, theirs, ratios []float64
-			for round := range *rounds {
-				ours = append(ours, rate(w.module, callers, *duration))
-				theirs = append(theirs, rate(w.etcd, callers, *duration))
-				ratios = append(ratios, ours[round]/theirs[round])
-			}
-			fmt.Printf("| %s | %d | %.0f | %.0f | %.2f | %.2f to %.2f |\n",
-				w.name, callers, quartile(ours, 2), quartile(theirs, 2),
-				quartile(ratios, 2), quartile(ratios, 1), quartile(ratios, 3))
-		}
+	if *isOnEtcd {
+		var ours map[string][]cost
+		check(json.Unmarshal(must(os.ReadFile(*costsFile)), &ours))
+		fillStore(etcd)
+		printCosts(ours, meter.measure(etcdCalls(etcd)))
+		return
 	}
+
+	module := must(quorate.New(quorate.Config{Endpoints: members}))
+	defer module.Close()
+	if *rounds > 0 {
+		compareRates(module, etcd, *rounds, *duration)
+		fmt.Println()
+	}
+
+	fillStore(etcd)
+	etcd.Close()
+	check(os.WriteFile(*costsFile, must(json.Marshal(meter.measure(moduleCalls(module)))), 0o600))
 }
 
-func workloads(module *quorate.Client, etcd *clientv3.Client) []workload {
-	ctx := context.Background()
-	value := strings.Repeat("x", 100)
-	key := func(caller int) string { return fmt.Sprint("keys/", caller) }
-
-	// Each of etcd's callers keeps one session, which is the fastest way to use its mutex. The module grants and
-	// revokes a lease in every cycle.
-	var sessions []*concurrency.Session
-	for range callersMax {
-		sessions = append(sessions, must(concurrency.NewSession(etcd)))
-	}
-	lockCycle := func(name string, callers []int, lockOf func(caller int) string) workload {
-		return workload{
-			name:    name,
-			callers: callers,
-			module: func(caller int) error {
-				return must(module.Lock(ctx, lockOf(caller))).Unlock(ctx)
-			},
-			etcd: func(caller int) error {
-				mutex := concurrency.NewMutex(sessions[caller], lockOf(caller))
-				if err := mutex.Lock(ctx); err != nil {
-					return err
-				}
-				return mutex.Unlock(ctx)
-			},
-		}
-	}
-
-	both := []int{1, callersMax}
-	return []workload{
-		{
-			name:    "put",
-			callers: both,
-			module:  func(caller int) error { return errorOf(module.Put(ctx, key(caller), value)) },
-			etcd:    func(caller int) error { return errorOf(etcd.Put(ctx, key(caller), value)) },
-		},
-		{
-			name:    "linearizable get",
-			callers: both,
-			module:  func(caller int) error { return errorOf(module.Get(ctx, key(caller))) },
-			etcd:    func(caller int) error { return errorOf(etcd.Get(ctx, key(caller))) },
-		},
-		lockCycle("lock cycle, a lock for each caller", both, func(caller int) string { return fmt.Sprint("locks/", caller) }),
-		lockCycle("lock cycle, one lock for all", []int{callersMax}, func(int) string { return "locks/all" }),
-	}
+func connectEtcd(endpoints []string) *clientv3.Client {
+	return must(clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()}))
 }
 
-// rate returns the operations per second, including those that are in progress when the time is up.
-func rate(op operation, callers int, duration time.Duration) float64 {
-	var count atomic.Int64
-	var group sync.WaitGroup
-	began := time.Now()
-
-	for caller := range callers {
-		group.Go(func() {
-			for time.Since(began) < duration {
-				if err := op(caller); err != nil {
-					log.Fatal(err)
-				}
-				count.Add(1)
-			}
-		})
-	}
-	group.Wait()
-	return float64(count.Load()) / time.Since(began).Seconds()
-}
-
-// quartile returns the first, second or third quartile. The second is the median.
-func quartile(values []float64, which int) float64 {
-	return slices.Sorted(slices.Values(values))[len(values)*which/4]
-}
-
-func must[T any](value T, err error) T {
+func check(err error) {
 	if err != nil {
 		log.Fatal(err)
 	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
 	return value
 }
 

@@ -21,7 +21,7 @@ need_hosts() {
         fail "cannot create the test hosts: run this as root, or allow user namespaces"
 }
 
-# build_with_etcd_client PROGRAM FILE: builds one Go file in the module that has etcd's client and ours.
+# build_with_etcd_client PROGRAM SOURCE: builds a Go file or folder in the module that has etcd's client and ours.
 build_with_etcd_client() { go -C scripts/bench build -trimpath -buildvcs=false -o "$1" "$PWD/$2"; }
 
 # Sets ETCD_BIN and ETCD_VERSION.
