@@ -158,7 +158,15 @@ func TestTLSAndLogins(t *testing.T) {
 	must(client.Put(ctx, "orders/1", "paid"))
 	hasReason(t, errorOf(client.Put(ctx, "salaries/1", "")), "permission_denied")
 
-	// A holder, a waiter and a watch outlast their tokens.
+	// These calls need no permission beyond the user's own keys, and the loops end without one.
+	is(t, must(client.Register(ctx, "orders/worker", "", time.Minute)).End(ctx), nil)
+	mirror := must(client.Mirror(ctx, "orders/"))
+	must(client.List(ctx, "orders/", WithAfter("z")))
+	must(client.Status(ctx))
+	hasReason(t, errorOf(client.Mirror(ctx, "salaries/")), ReasonPermissionDenied)
+	hasReason(t, client.Elect(ctx, "salaries/election", "", nil), ReasonPermissionDenied)
+
+	// A holder, a waiter, a watch and a mirror outlast their tokens.
 	lock := must(client.Lock(ctx, "orders/lock"))
 	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, "orders/lock") })
 	watcher := inBackground(func() (bool, error) { return false, client.waitForChange(ctx, "orders/2", lock.Token()) })
@@ -173,6 +181,8 @@ func TestTLSAndLogins(t *testing.T) {
 	is(t, lock.Unlock(ctx), nil)
 	must(waiter())
 	must(watcher())
+	equal(t, must(mirror.Sync(ctx)).Value("orders/2"), "new")
+	mirror.Close()
 
 	// The operator replaces the password, which also invalidates the tokens.
 	is(t, os.WriteFile(password, []byte("\ufeffchanged\r\n"), 0o600), nil)

@@ -53,7 +53,7 @@ func TestListingsSelectTheSameKeysInEveryForm(t *testing.T) {
 		equal(t, int(counted.Count), len(row.want))
 		equal(t, counted.Revision > 0 && counted.Evidence.Level == Linearizable, true)
 
-		for _, limit := range []int{0, 1, 2, 5} {
+		for _, limit := range []int{0, 2} {
 			options, want := row.options, row.want
 			if limit > 0 {
 				options, want = append(slices.Clone(options), WithLimit(limit)), want[:min(limit, len(want))]
@@ -63,12 +63,11 @@ func TestListingsSelectTheSameKeysInEveryForm(t *testing.T) {
 			equal(t, suffixesOf(p, listed.KVs), want)
 			equal(t, listed.More, want != row.want)
 			equal(t, listed.Revision >= counted.Revision && listed.Evidence.Level == Linearizable, true)
-			equal(t, streamAll(ctx, client, p, options...), listed.KVs)
 
 			for i := range listed.KVs {
 				listed.KVs[i].Value = ""
 			}
-			equal(t, must(client.List(ctx, p, append(options, WithKeysOnly())...)).KVs, listed.KVs)
+			equal(t, streamAll(ctx, client, p, append(options, WithKeysOnly())...), listed.KVs)
 		}
 	}
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -31,28 +32,35 @@ func joinQueue(ctx context.Context, client *Client, name string, letter rune) en
 
 func TestTheClientAndTheMembersAgreeOnWhoHolds(t *testing.T) {
 	ctx, client, prefix := begin(t)
-	for _, modes := range []string{"xxs2", "ssxs", "ss2s", "2222", "22s2", "2x2", "1212", "21"} {
-		name := prefix + modes
-		var entries []entry
-		for _, letter := range modes {
-			entries = append(entries, joinQueue(ctx, client, name, letter))
-		}
+	var queues sync.WaitGroup
+	defer queues.Wait()
 
-		queue := must(client.call(ctx, plan{}, func(ctx context.Context, m *member) (*pb.LockInspectResponse, error) {
-			return pb.NewLockClient(m).Inspect(ctx, &pb.LockInspectRequest{Name: []byte(name)})
-		}))
-		for index, e := range entries {
-			blockers := must(e.findPosition(ctx)).blockers
-			equal(t, len(blockers) == 0, queue.GetEntries()[index].GetHolds())
-			equal(t, must(e.askForBlockers(ctx)), blockers)
-		}
+	for _, modes := range []string{"xxs2", "ssxs", "ss2s", "2222", "22s2", "2x2", "1212", "21"} {
+		queues.Go(func() {
+			name := prefix + modes
+			var entries []entry
+			for _, letter := range modes {
+				entries = append(entries, joinQueue(ctx, client, name, letter))
+			}
+
+			queue := must(client.call(ctx, plan{}, func(ctx context.Context, m *member) (*pb.LockInspectResponse, error) {
+				return pb.NewLockClient(m).Inspect(ctx, &pb.LockInspectRequest{Name: []byte(name)})
+			}))
+			for index, e := range entries {
+				blockers := must(e.findPosition(ctx)).blockers
+				if (len(blockers) == 0) != queue.GetEntries()[index].GetHolds() || !slices.Equal(must(e.askForBlockers(ctx)), blockers) {
+					t.Errorf("entry %d of %s has the blockers %q", index, modes, blockers)
+				}
+			}
+		})
 	}
 }
 
 func TestTryLockInEveryPairOfModes(t *testing.T) {
-	ctx, client, name := begin(t)
+	ctx, client, prefix := begin(t)
 	for held, heldOptions := range modeOptions {
-		first := must(client.TryLock(ctx, name, heldOptions...))
+		name := prefix + string(held)
+		must(client.TryLock(ctx, name, heldOptions...))
 		for asked, options := range modeOptions {
 			second, err := client.TryLock(ctx, name, options...)
 			if pair := string(held) + string(asked); pair == "ss" || pair == "12" || pair == "22" {
@@ -61,8 +69,7 @@ func TestTryLockInEveryPairOfModes(t *testing.T) {
 				is(t, err, ErrLocked)
 			}
 		}
-		is(t, first.Unlock(ctx), nil)
-		waitForQueue(t, client, name, 0)
+		waitForQueue(t, client, name, 1)
 	}
 }
 

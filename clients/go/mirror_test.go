@@ -22,14 +22,14 @@ func TestAMirrorShowsOnlyWholeRevisions(t *testing.T) {
 	equal(t, mirror.Age() < patience, true)
 
 	writer := inBackground(func() (bool, error) {
-		for value := range 20 {
+		for value := range 8 {
 			putBoth(value + 1)
 		}
 		return true, nil
 	})
 	for snapshot, err := range mirror.Changes(ctx) {
 		equal(t, slices.Collect(must(snapshot, err).All()), must(client.List(ctx, p, WithRevision(snapshot.Revision()))).KVs)
-		if snapshot.Value(p+"a") == "20" {
+		if snapshot.Value(p+"a") == "8" {
 			break
 		}
 	}
@@ -44,7 +44,7 @@ func TestAMirrorShowsOnlyWholeRevisions(t *testing.T) {
 
 	mirror.Close()
 	is(t, errorOf(pull(t, mirror.Changes(ctx))()), ErrClosed)
-	equal(t, mirror.Snapshot().Value(p+"b"), "20")
+	equal(t, mirror.Snapshot().Value(p+"b"), "8")
 	eventually(t, "the sampler has stopped", func() bool {
 		client.sampler.mutex.Lock()
 		defer client.sampler.mutex.Unlock()

@@ -90,7 +90,8 @@ func (c *Client) mayPipeline(request proto.Message) bool {
 	return len(c.config.DialOptions) == 0 && proto.Size(request) <= pipelinedBytesMax
 }
 
-// viaPipeline makes one attempt of a call. Like [member.Invoke], it says whether a failed request was sent.
+// viaPipeline makes one attempt of a call. Like [member.Invoke], it says whether a failed request was sent. The
+// call must never change afterwards.
 func (c *Client) viaPipeline(ctx context.Context, m *member, call *pb.PipelineCall) (*pb.PipelineAnswer, error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		call.TimeoutMs = uint64(max(time.Until(deadline).Milliseconds(), 1))

@@ -135,6 +135,8 @@ func (o readOptions) check() error {
 		return errInvalid("a bounded read needs WithMaxAge, with at least a millisecond")
 	case o.level != Bounded && o.maxAge != 0, o.level != Session && o.minRevision != 0:
 		return errInvalid("the options of the read choose different levels")
+	case o.level == LeaderLocal && o.route == RouteFollower:
+		return errInvalid("only the leader serves the level leader-local, so its route cannot be follower")
 	case o.listing.hasLimit && o.listing.limit < 1:
 		return errInvalid(fmt.Sprintf("the limit is %d, but must be at least 1", o.listing.limit))
 	case within.end != "" && within.end < within.start:

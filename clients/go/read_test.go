@@ -69,6 +69,7 @@ func TestBadReadsAreRejected(t *testing.T) {
 		{WithRevision(-1)},
 		{WithRoute("closest")},
 		{WithRoute(RouteMember(0))},
+		{WithRoute(RouteFollower), WithLevel(LeaderLocal)},
 		{WithLimit(0)},
 		{WithRange("b", "a")},
 		{WithMaxAge(time.Second), WithLevel(Eventual)},

@@ -181,7 +181,8 @@ func (c *Client) commit(ctx context.Context, txn *pb.Txn, o writeOptions) (*pb.T
 			return pb.NewKvClient(m).Txn(ctx, request)
 		}
 
-		answer, err := c.viaPipeline(ctx, m, &pb.PipelineCall{Request: &pb.PipelineCall_Txn{Txn: request}})
+		// The pipeline may still encode the request after this attempt has ended, when the caller may change txn.
+		answer, err := c.viaPipeline(ctx, m, &pb.PipelineCall{Request: &pb.PipelineCall_Txn{Txn: proto.CloneOf(request)}})
 		return answer.GetTxn(), err
 	})
 }

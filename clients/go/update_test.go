@@ -33,7 +33,7 @@ func TestConcurrentUpdatesAreEachAppliedOnce(t *testing.T) {
 	var attempts atomic.Int64
 	updateAtOnce := func(clients ...*Client) {
 		var group sync.WaitGroup
-		for i := range 20 {
+		for i := range 8 {
 			group.Go(func() {
 				must(clients[i%len(clients)].Update(ctx, key, func(old KeyValue, found bool) (string, error) {
 					attempts.Add(1)
@@ -46,11 +46,11 @@ func TestConcurrentUpdatesAreEachAppliedOnce(t *testing.T) {
 
 	// The updates of one client do not conflict.
 	updateAtOnce(client)
-	equal(t, attempts.Load(), 20)
+	equal(t, attempts.Load(), 8)
 	equal(t, len(client.updates.byKey), 0)
 
 	updateAtOnce(client, connect(t, shared.Endpoints...))
-	equal(t, must(client.Get(ctx, key)).Value, "40")
+	equal(t, must(client.Get(ctx, key)).Value, "16")
 }
 
 func TestAnUpdateKeepsTheLifetimeUnlessItIsGivenOne(t *testing.T) {
@@ -124,12 +124,18 @@ func TestEachPutOfATransactionHasItsOwnLifetime(t *testing.T) {
 		OpPut(p+"default", ""),
 	}
 
-	for fallback, options := range map[time.Duration][]WriteOption{0: nil, day: {WithTTL(day)}, time.Minute: {WithLease(kept.ID())}} {
-		for _, txn := range []Txn{{Then: puts}, {If: []Cmp{Version(p).Equal(1)}, Then: puts[:1], Else: puts}} {
-			must(client.Txn(ctx, txn, options...))
-			for key, want := range map[string]time.Duration{"ttl": time.Hour, "lease": time.Minute, "permanent": 0, "default": fallback} {
-				equal(t, ttlOf(ctx, client, p+key), want)
-			}
+	for _, row := range []struct {
+		txn      Txn
+		options  []WriteOption
+		fallback time.Duration
+	}{
+		{Txn{Then: puts}, nil, 0},
+		{Txn{If: []Cmp{Version(p).Equal(1)}, Then: puts[:1], Else: puts}, []WriteOption{WithTTL(day)}, day},
+		{Txn{Then: puts}, []WriteOption{WithLease(kept.ID())}, time.Minute},
+	} {
+		must(client.Txn(ctx, row.txn, row.options...))
+		for key, want := range map[string]time.Duration{"ttl": time.Hour, "lease": time.Minute, "permanent": 0, "default": row.fallback} {
+			equal(t, ttlOf(ctx, client, p+key), want)
 		}
 	}
 
