@@ -1,4 +1,4 @@
-// Package quorate is the client of Quorate, a replicated key-value store with locks and leader election.
+// Package quorate is the client of Quorate, a replicated key-value store with locks, leases and leader election.
 //
 // Create one [Client] for the whole program, and give it the addresses of all members:
 //
@@ -22,14 +22,31 @@
 //
 // # Reads
 //
-// [Client.Get] and [Client.List] see every acknowledged write, unless you choose a weaker [Level]. Each response has
-// [Evidence] of the guarantee that it got. [Client.Watch] and [Client.WatchPrefix] report later changes.
+// [Client.Get], [Client.List], [Client.Stream] and [Client.Count] see every acknowledged write, unless you choose a weaker
+// [Level]. A [Route] chooses the member, such as a follower. Each response has [Evidence] of the guarantee that it got.
+//
+// [Client.Mirror] keeps a prefix in memory. [Client.Watch] and [Client.WatchPrefix] report each change.
+//
+// # Writes
+//
+// [Client.Update] changes a key atomically, and [Client.Txn] several. A key is permanent, unless it is put with [WithTTL] or
+// [WithLease]. [Client.Register] keeps a key for as long as the process runs, and [Client.Lease] does so for a group of keys.
 //
 // # Locks and elections
 //
-// [Client.Lock] and [Client.Campaign] renew their lease in the background, and cancel a context before it can
-// expire. A process can be paused just after it has checked that context, so its writes also need fencing: pass
-// [WithGuard] to Quorate, and [Lock.Token] to any other system.
+// [Client.Elect] runs a function while the process leads. [Client.Lock] takes an exclusive lock, a shared one or a permit of a
+// semaphore. They renew their lease in the background, and cancel a context before it can expire. A process can be paused
+// just after it has checked that context, so its writes also need fencing: pass [WithGuard] to Quorate, and [Lock.Token] to
+// any other system, which must reject lower tokens:
+//
+//	result, err := db.ExecContext(lock.Context(),
+//		"UPDATE ledger SET balance = $1, token = $2 WHERE id = 1 AND token <= $2", balance, lock.Token())
+//	// If no row was affected, a later holder has written already.
+//
+// # Operations
+//
+// [Client.Status] reports on the members, [WithRequestID] names a call in their logs, and [Config.DialOptions] adds
+// tracing and metrics. Each [Error] has a [Reason].
 package quorate
 
 //go:generate ./generate.sh

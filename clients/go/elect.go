@@ -22,6 +22,9 @@ import (
 //   - Otherwise it returns the result of work.
 //
 // A campaign waits through outages and a full disk. It fails only if it cannot succeed, for example without a permission.
+//
+// To run a periodic job on one process, put its ticker inside work. A new leader does not know when the job ran last, so if
+// that matters, store the time with a guarded put, and read it at the start of work.
 func (c *Client) Elect(
 	ctx context.Context, name, value string, work func(context.Context, *Leadership) error, options ...LockOption,
 ) error {

@@ -160,3 +160,64 @@ func ExampleClient_Campaign() {
 	fmt.Println(leader.Value, leader.Token == leadership.Token())
 	// Output: 10.0.0.1:9000 true
 }
+
+func ExampleClient_Elect_periodicJob() {
+	client := connect()
+	defer client.Close()
+	shutdown, stop := context.WithCancel(context.Background())
+	defer stop()
+
+	err := client.Elect(shutdown, "locks/report", "web-1", func(ctx context.Context, leader *quorate.Leadership) error {
+		for {
+			// The last run may have been another leader's. A missing key gives the zero time.
+			got, err := client.Get(ctx, "report/last-run")
+			if err != nil {
+				return err
+			}
+			last, _ := time.Parse(time.RFC3339, got.Value)
+
+			select {
+			case <-time.After(time.Until(last.Add(time.Hour))):
+			case <-ctx.Done():
+			}
+			if ctx.Err() != nil {
+				return nil
+			}
+
+			// If the process dies between these two steps, the next leader repeats the run.
+			fmt.Println("reporting")
+			if _, err := client.Put(ctx, "report/last-run", time.Now().Format(time.RFC3339), quorate.WithGuard(leader.Guard())); err != nil {
+				return err
+			}
+			stop() // ends this example
+		}
+	})
+	fmt.Println(errors.Is(err, context.Canceled))
+	// Output:
+	// reporting
+	// true
+}
+
+func ExampleClient_Register() {
+	client := connect()
+	defer client.Close()
+	ctx := context.Background()
+
+	registration, err := client.Register(ctx, "services/web-1", "10.0.0.1:9000", 10*time.Second)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer registration.End(ctx)
+
+	// Any process can keep the list of instances in memory.
+	services, err := client.Mirror(ctx, "services/")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer services.Close()
+
+	for instance := range services.Snapshot().All() {
+		fmt.Println(instance.Key, instance.Value)
+	}
+	// Output: services/web-1 10.0.0.1:9000
+}

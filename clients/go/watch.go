@@ -73,7 +73,7 @@ func collectWatchOptions(options []WatchOption) (o watchOptions) {
 // the loop has begun, so it can skip a change that is made meanwhile.
 //
 // If start lies beyond the cluster's next revision, it must come from another cluster, and the watch fails with
-// [ReasonFutureRevision]. To be sure of the cluster at any revision, use [Config.ClusterID].
+// [ReasonFutureRevision]. If you store a revision, store [Client.ClusterID] with it, and pass that as [Config.ClusterID].
 //
 // If its member fails or is cut off, the watch resumes on another. Unless you leave the loop, its last element is
 // an error: that of ctx, or [ErrCompacted] if the changes are no longer available, for example. All watches of a client
