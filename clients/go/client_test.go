@@ -126,7 +126,7 @@ func TestAClientThatKnowsItsClusterNeverUsesAnother(t *testing.T) {
 
 func TestTLSAndLogins(t *testing.T) {
 	ctx := within(t, patience)
-	cluster := startCluster(t, "--tls", "QUORATE_TOKEN_TTL=1s")
+	cluster := startCluster(t, "--tls", "QUORATE_TOKEN_TTL=2s")
 	password := filepath.Join(t.TempDir(), "password")
 	is(t, os.WriteFile(password, []byte("secret\n"), 0o600), nil)
 

@@ -107,7 +107,8 @@ func (e *Error) isSessionFull() bool {
 // those do not pass by themselves, and the client's own calls may be what uses them up.
 func (e *Error) isQuota() bool {
 	names := func(what string) bool { return strings.Contains(e.limit, what) }
-	return e.Reason == ReasonOverloaded && (names("leases_max") || names("sessions_max") || names("memory for sessions") || names("watch"))
+	isCounted := names("leases_max") || names("sessions_max") || names("memory for sessions") || names("watch")
+	return e.Reason == ReasonOverloaded && isCounted
 }
 
 // A remedy says what may help after an attempt has failed.

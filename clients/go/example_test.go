@@ -186,7 +186,8 @@ func ExampleClient_Elect_periodicJob() {
 
 			// If the process dies between these two steps, the next leader repeats the run.
 			fmt.Println("reporting")
-			if _, err := client.Put(ctx, "report/last-run", time.Now().Format(time.RFC3339), quorate.WithGuard(leader.Guard())); err != nil {
+			now := time.Now().Format(time.RFC3339)
+			if _, err := client.Put(ctx, "report/last-run", now, quorate.WithGuard(leader.Guard())); err != nil {
 				return err
 			}
 			stop() // ends this example

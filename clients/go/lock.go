@@ -36,9 +36,8 @@ type Lock struct {
 
 // Lock waits until it holds the lock name, which is exclusive unless you pass [WithShared] or [WithPermits].
 //
-// Callers get the lock in order of arrival, whichever client they use.
-// Each call has its own lease, so goroutines that share a client exclude each other too, and a holder that asks
-// again waits for itself.
+// Callers get the lock in order of arrival, whichever client they use. Each call has its own lease, so goroutines that
+// share a client exclude each other too, and a holder that asks again waits for itself.
 //
 // ctx limits only the wait, and leaving the queue can take a second more. The work belongs under [Lock.Context].
 // Call [Lock.Unlock] afterwards, even if the lock was lost.

@@ -48,7 +48,8 @@ func TestTheClientAndTheMembersAgreeOnWhoHolds(t *testing.T) {
 			}))
 			for index, e := range entries {
 				blockers := must(e.findPosition(ctx)).blockers
-				if (len(blockers) == 0) != queue.GetEntries()[index].GetHolds() || !slices.Equal(must(e.askForBlockers(ctx)), blockers) {
+				holds := queue.GetEntries()[index].GetHolds()
+				if holds != (len(blockers) == 0) || !slices.Equal(must(e.askForBlockers(ctx)), blockers) {
 					t.Errorf("entry %d of %s has the blockers %q", index, modes, blockers)
 				}
 			}
@@ -175,7 +176,9 @@ func TestModesAreSharedWithTheCommandLine(t *testing.T) {
 
 func TestBadModesAreRejected(t *testing.T) {
 	ctx, client, name := begin(t)
-	for _, options := range [][]LockOption{{WithPermits(0)}, {WithPermits(-1)}, {WithPermits(permitsMax + 1)}, {WithShared(), WithPermits(2)}} {
+	for _, options := range [][]LockOption{
+		{WithPermits(0)}, {WithPermits(-1)}, {WithPermits(permitsMax + 1)}, {WithShared(), WithPermits(2)},
+	} {
 		hasReason(t, errorOf(client.Lock(ctx, name, options...)), ReasonInvalid)
 	}
 	hasReason(t, errorOf(client.Campaign(ctx, name, "", WithShared())), ReasonInvalid)

@@ -39,7 +39,10 @@ func TestAnInterceptorSeesEachCallWithItsCallersContext(t *testing.T) {
 	ctx, _, key := begin(t)
 	type spanKey struct{}
 	var seen sync.Map
-	record := func(ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+	record := func(
+		ctx context.Context, method string, request, response any,
+		conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+	) error {
 		seen.Store(method, ctx.Value(spanKey{}))
 		return invoke(ctx, method, request, response, conn, options...)
 	}

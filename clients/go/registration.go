@@ -151,6 +151,7 @@ func (r *Registration) putIfMissing(ctx context.Context) error {
 		ElseOps:  []*pb.Op{{Op: &pb.Op_Range{Range: &pb.RangeQuery{Keys: oneKey(r.key), KeysOnly: true}}}},
 	}, writeOptions{})
 	if errors.Is(err, ErrLeaseLost) {
+		// The next attempt grants a new lease.
 		r.lease.end(err)
 	}
 	if err != nil {

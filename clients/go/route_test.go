@@ -122,7 +122,8 @@ func TestStatusListsEveryMember(t *testing.T) {
 		statuses := must(client.Status(ctx))
 		for _, m := range statuses {
 			isSound := m.Err == nil && m.IsReady && m.IsVoter && m.Revision > 0 && m.Version != "" && len(m.WriteRefusals) == 0
-			summary += fmt.Sprint(isSound && slices.Contains(shared.Endpoints, m.Endpoint) && (m.Role == "leader") == (m.ID == statuses[0].LeaderID), " ")
+			agrees := (m.Role == "leader") == (m.ID == statuses[0].LeaderID)
+			summary += fmt.Sprint(isSound && agrees && slices.Contains(shared.Endpoints, m.Endpoint), " ")
 		}
 		return summary == "true true true "
 	})

@@ -134,7 +134,8 @@ func TestEachPutOfATransactionHasItsOwnLifetime(t *testing.T) {
 		{Txn{Then: puts}, []WriteOption{WithLease(kept.ID())}, time.Minute},
 	} {
 		must(client.Txn(ctx, row.txn, row.options...))
-		for key, want := range map[string]time.Duration{"ttl": time.Hour, "lease": time.Minute, "permanent": 0, "default": row.fallback} {
+		wanted := map[string]time.Duration{"ttl": time.Hour, "lease": time.Minute, "permanent": 0, "default": row.fallback}
+		for key, want := range wanted {
 			equal(t, ttlOf(ctx, client, p+key), want)
 		}
 	}
@@ -143,7 +144,9 @@ func TestEachPutOfATransactionHasItsOwnLifetime(t *testing.T) {
 	is(t, kept.Revoke(ctx), nil)
 	is(t, errorOf(client.Txn(ctx, Txn{Then: puts})), ErrLeaseLost)
 
-	for _, op := range []Op{OpGet(p).WithTTL(day), OpDelete(p).WithLease(1), OpPut(p, "").WithTTL(day).WithLease(1), OpPut(p, "").WithTTL(0)} {
+	for _, op := range []Op{
+		OpGet(p).WithTTL(day), OpDelete(p).WithLease(1), OpPut(p, "").WithTTL(day).WithLease(1), OpPut(p, "").WithTTL(0),
+	} {
 		hasReason(t, errorOf(client.Txn(ctx, Txn{Then: []Op{op}})), ReasonInvalid)
 	}
 	hasReason(t, errorOf(client.Put(ctx, p, "", WithTTL(day), WithLease(1))), ReasonInvalid)

@@ -73,7 +73,8 @@ func collectWatchOptions(options []WatchOption) (o watchOptions) {
 // the loop has begun, so it can skip a change that is made meanwhile.
 //
 // If start lies beyond the cluster's next revision, it must come from another cluster, and the watch fails with
-// [ReasonFutureRevision]. If you store a revision, store [Client.ClusterID] with it, and pass that as [Config.ClusterID].
+// [ReasonFutureRevision]. If you store a revision, store [Client.ClusterID] with it, and pass that as
+// [Config.ClusterID].
 //
 // If its member fails or is cut off, the watch resumes on another. Unless you leave the loop, its last element is
 // an error: that of ctx, or [ErrCompacted] if the changes are no longer available, for example. All watches of a client
@@ -90,7 +91,9 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, start int64, op
 }
 
 // watch needs the first of the keys, which a user who may watch them may also read.
-func (c *Client) watch(ctx context.Context, keys *pb.Keys, firstKey string, start int64, o watchOptions) iter.Seq2[WatchResponse, error] {
+func (c *Client) watch(
+	ctx context.Context, keys *pb.Keys, firstKey string, start int64, o watchOptions,
+) iter.Seq2[WatchResponse, error] {
 	return func(yield func(WatchResponse, error) bool) {
 		if err := c.checkWatch(ctx, firstKey, start); err != nil {
 			yield(WatchResponse{}, err)

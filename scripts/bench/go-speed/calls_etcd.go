@@ -81,7 +81,8 @@ func etcdCalls(c *clientv3.Client) map[string]operation {
 		},
 		mixedTxn: func(caller int) error {
 			key, lease := own(mixedTxn, caller), must(c.Grant(ctx, int64(ttl.Seconds()))).ID
-			return errorOf(c.Txn(ctx).Then(clientv3.OpPut(key+"claim", value, clientv3.WithLease(lease)), clientv3.OpPut(key+"count", value)).Commit())
+			claim := clientv3.OpPut(key+"claim", value, clientv3.WithLease(lease))
+			return errorOf(c.Txn(ctx).Then(claim, clientv3.OpPut(key+"count", value)).Commit())
 		},
 
 		openMirror:  func(int) error { return openEtcdMirror(c) },

@@ -37,7 +37,9 @@ func (m meter) measure(calls map[string]operation) map[string][]cost {
 			before := m.read()
 			count := float64(repeat(calls[name], callers, 2*m.turn))
 			after := m.read()
-			costs[name] = append(costs[name], cost{(after.Client - before.Client) / count, (after.Members - before.Members) / count})
+
+			each := cost{(after.Client - before.Client) / count, (after.Members - before.Members) / count}
+			costs[name] = append(costs[name], each)
 		}
 	}
 	return costs

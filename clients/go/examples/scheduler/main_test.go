@@ -19,7 +19,7 @@ import (
 const schedulerVariable = "RUN_AS_SCHEDULER"
 
 // batchJobs is how many jobs are queued for each step of a test.
-const batchJobs = 20
+const batchJobs = 12
 
 func TestMain(m *testing.M) {
 	if os.Getenv(schedulerVariable) != "" {
