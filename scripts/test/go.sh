@@ -20,7 +20,7 @@ export QUORATE_BIN
 if [ "$task" = test ]; then
     # The race detector needs its own build of every dependency, which is faster without optimizations. Most tests wait
     # rather than compute, so many run at once.
-    exec go test -C clients/go -trimpath -race -gcflags 'all=-N -l -dwarf=false' -vet=off -count 1 -parallel 8 -short "$@" . ./examples/...
+    exec go test -C clients/go -trimpath -race -gcflags 'all=-N -l -dwarf=false' -vet=off -count 1 -parallel 10 -short "$@" . ./examples/...
 fi
 
 go test -C clients/go -trimpath -vet=off -count 1 ./examples/scheduler
