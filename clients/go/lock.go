@@ -72,7 +72,7 @@ var thisProcess = sync.OnceValue(func() string {
 // been lost before, in which case the work may have overlapped with that of another holder.
 //
 // Unlock waits until ctx ends, or for at most the lock's TTL. The release then continues in the background until the
-// client is closed. Calling Unlock again is harmless.
+// client is closed. ctx may be the lock's own context. Calling Unlock again is harmless.
 func (l *Lock) Unlock(ctx context.Context) error {
 	return l.release(ctx)
 }

@@ -240,6 +240,33 @@ func TestUnlockReportsALossThatWasNotNoticedYet(t *testing.T) {
 	is(t, lock.Unlock(ctx), ErrLockLost)
 }
 
+func TestAReleaseDoesNotInterruptItself(t *testing.T) {
+	ctx, client, name := begin(t)
+
+	lock := must(client.Lock(ctx, name))
+	is(t, lock.Unlock(lock.Context()), nil)
+	equal(t, must(client.Count(ctx, name)).Count, 0)
+
+	// This is the context that Elect passes to its work.
+	leadership := must(client.Campaign(ctx, name, ""))
+	work, stop := leadership.Join(ctx)
+	defer stop()
+	is(t, leadership.Resign(work), nil)
+
+	kept := must(client.Lease(ctx, time.Minute))
+	derived, cancel := context.WithCancel(kept.Context())
+	defer cancel()
+	is(t, kept.Revoke(derived), nil)
+
+	// The deadline of such a context still applies.
+	cutOff, proxies := connectByProxies(t, shared.Endpoints[0])
+	lock = must(cutOff.Lock(ctx, name, WithLockTTL(time.Hour)))
+	proxies[0].Silence()
+	limited, cancel := context.WithTimeout(lock.Context(), 100*time.Millisecond)
+	defer cancel()
+	is(t, lock.Unlock(limited), ErrUnknownOutcome, context.DeadlineExceeded)
+}
+
 func TestAWaiterKeepsItsPositionWhenItsConnectionsFail(t *testing.T) {
 	ctx, direct, name := begin(t)
 	client, proxies := connectByProxies(t, shared.Endpoints...)
