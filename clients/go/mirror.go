@@ -111,7 +111,7 @@ func (m *Mirror) Sync(ctx context.Context) (Snapshot, error) {
 	}
 
 	before, _ := m.contact.position()
-	s, err := m.client.sampleRevision(ctx, m.contact.key)
+	s, err := m.sample(ctx)
 	if err != nil {
 		return Snapshot{}, err
 	}
@@ -122,6 +122,19 @@ func (m *Mirror) Sync(ctx context.Context) (Snapshot, error) {
 	}
 	m.contact.note(s, 0)
 	return m.Snapshot(), nil
+}
+
+// sample asks the cluster for its revision, until ctx or the mirror ends.
+func (m *Mirror) sample(ctx context.Context) (sample, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(m.ctx, cancel)()
+
+	s, err := m.client.sampleRevision(ctx, m.contact.key)
+	if err != nil && m.ctx.Err() != nil {
+		return sample{}, m.checkOpen(ctx)
+	}
+	return s, err
 }
 
 // reach waits until the copy is at revision. If no key of the prefix has changed, only a progress report shows that.
@@ -166,7 +179,7 @@ func (m *Mirror) IsInContact() bool {
 
 // Close stops following the changes. [Mirror.Changes] and [Mirror.Sync] then fail with [ErrClosed]. It always returns nil.
 func (m *Mirror) Close() error {
-	m.end(ErrClosed)
+	m.end(&Error{Reason: ReasonCanceled, Message: "the mirror is closed", causes: []error{ErrClosed}})
 	return nil
 }
 

@@ -64,6 +64,21 @@ func TestAMirrorReadsAgainWhenTheClusterIsBehindIt(t *testing.T) {
 	equal(t, reached < 1<<40 && !isGoneBack, true)
 }
 
+func TestClosingAMirrorEndsASyncThatWaitsThroughAnOutage(t *testing.T) {
+	ctx, _, p := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+	mirror := must(client.Mirror(ctx, p))
+
+	proxies[0].Silence()
+	time.AfterFunc(100*time.Millisecond, func() { mirror.Close() })
+	limited := within(t, patience/6)
+	_, err := mirror.Sync(limited)
+
+	is(t, limited.Err(), nil)
+	is(t, err, ErrClosed)
+	equal(t, err.Error(), "quorate: the mirror is closed")
+}
+
 // A member that is cut off stays reachable, so only the missing confirmations show that it is blind.
 func TestMirrorsWatchesAndObserversReportAnOutageAndSurviveCompaction(t *testing.T) {
 	t.Parallel()
