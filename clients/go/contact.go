@@ -30,6 +30,7 @@ type contact struct {
 	confirmedAt  time.Time // zero while the age is unknown
 	isGoneBack   bool      // whether the cluster was found behind reached, for example after a rollback of its disks
 	wasInContact bool
+	flips        uint64 // how often wasInContact has changed
 }
 
 // A sample says that the writes before a time all have at most this revision.
@@ -85,6 +86,7 @@ func (k *contact) update(change func()) {
 	change()
 	if isInContact := ageOf(k.confirmedAt) < contactAgeMax; isInContact != k.wasInContact {
 		k.wasInContact = isInContact
+		k.flips++
 		k.wake()
 	}
 }
@@ -108,6 +110,16 @@ func (k *contact) age() time.Duration {
 func (k *contact) isInContact() (isInContact bool) {
 	k.update(func() { isInContact = ageOf(k.confirmedAt) < contactAgeMax })
 	return isInContact
+}
+
+// countFlips reads the clock, and returns how often the contact has been lost or regained.
+func (k *contact) countFlips() uint64 {
+	k.isInContact()
+
+	k.mutex.Lock()
+	defer k.mutex.Unlock()
+
+	return k.flips
 }
 
 func ageOf(t time.Time) time.Duration {

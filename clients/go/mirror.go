@@ -73,9 +73,10 @@ func (m *Mirror) Snapshot() Snapshot {
 // Unless you leave the loop, its last element is an error: that of ctx, or the reason why the mirror has ended.
 func (m *Mirror) Changes(ctx context.Context) iter.Seq2[Snapshot, error] {
 	return func(yield func(Snapshot, error) bool) {
+		// The loop's body asks for the contact itself, so it may see an outage that is over before the next iteration.
 		type state struct {
-			keys        tree
-			isInContact bool
+			keys  tree
+			flips uint64
 		}
 
 		for last := (*state)(nil); ; {
@@ -86,9 +87,9 @@ func (m *Mirror) Changes(ctx context.Context) iter.Seq2[Snapshot, error] {
 			}
 
 			// Read the contact first, so that a snapshot is never older than the contact that comes with it.
-			isInContact := m.IsInContact()
+			flips := m.contact.countFlips()
 			snapshot := m.Snapshot()
-			now := state{snapshot.keys, isInContact}
+			now := state{snapshot.keys, flips}
 			if (last == nil || now != *last) && !yield(snapshot, nil) {
 				return
 			}

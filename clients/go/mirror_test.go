@@ -79,6 +79,23 @@ func TestClosingAMirrorEndsASyncThatWaitsThroughAnOutage(t *testing.T) {
 	equal(t, err.Error(), "quorate: the mirror is closed")
 }
 
+func TestChangesReportsAnOutageThatBeganAndEndedInsideTheLoopBody(t *testing.T) {
+	ctx, _, p := begin(t)
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+	mirror := must(client.Mirror(ctx, p))
+	eventually(t, "the mirror is in contact", mirror.IsInContact)
+
+	// Between two pulls, the loop is in its body.
+	next := pull(t, mirror.Changes(within(t, patience/2)))
+	must(next())
+	proxies[0].Silence()
+	eventually(t, "the body sees the outage", func() bool { return !mirror.IsInContact() })
+	proxies[0].Heal()
+	must(mirror.Sync(ctx))
+
+	is(t, errorOf(next()), nil)
+}
+
 // A member that is cut off stays reachable, so only the missing confirmations show that it is blind.
 func TestMirrorsWatchesAndObserversReportAnOutageAndSurviveCompaction(t *testing.T) {
 	t.Parallel()
