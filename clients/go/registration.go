@@ -104,7 +104,7 @@ func (r *Registration) keep(ctx context.Context) {
 		r.awaitLoss(ctx)
 
 		// Retry after every error, because even a refusal can end, for example when an operator restores a permission.
-		_ = r.client.persist(ctx, "register the key "+r.key, func(error) bool { return true }, r.putIfMissing)
+		_ = r.client.persist(ctx, "register the key "+r.key, func(error) bool { return true }, r.restore)
 	}
 }
 
@@ -132,6 +132,15 @@ func (r *Registration) awaitLoss(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// restore puts the key if it is missing. The key has usually expired with its lease, which the client may learn only from
+// the first attempt, so that failure deserves neither a warning nor a pause.
+func (r *Registration) restore(ctx context.Context) error {
+	if err := r.putIfMissing(ctx); !errors.Is(err, ErrLeaseLost) {
+		return err
+	}
+	return r.putIfMissing(ctx)
 }
 
 // putIfMissing is safe to repeat after an unknown outcome, because it finds the key of an earlier attempt.

@@ -1,7 +1,10 @@
 package quorate
 
 import (
+	"bytes"
 	"context"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 )
@@ -69,6 +72,20 @@ func TestARegisteredKeyReturnsAfterAnOutage(t *testing.T) {
 	proxies[0].Heal()
 	waitForKey(t, direct, key, "here")
 	eventually(t, "the registration knows its key", registration.IsRegistered)
+}
+
+func TestARegistrationReplacesAnExpiredLeaseWithoutAWarning(t *testing.T) {
+	ctx, direct, key := begin(t)
+	var logged bytes.Buffer
+	client := connectWith(t, Config{Endpoints: shared.Endpoints, Logger: slog.New(slog.NewTextHandler(&logged, nil))})
+	must(client.Register(ctx, key, "here", time.Hour))
+
+	// As after a pause, the client sees the deletion before a renewal fails.
+	must(direct.revoke(ctx, must(direct.Get(ctx, key)).Lease))
+	waitForKey(t, direct, key, "here")
+
+	client.Close()
+	equal(t, strings.Contains(logged.String(), "cannot register"), false)
 }
 
 func TestARegistrationRestoresADeletedKeyButYieldsToAnotherWriter(t *testing.T) {
