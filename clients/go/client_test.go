@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	health "google.golang.org/grpc/health/grpc_health_v1"
 )
 
 func TestBadConfigurationsAreNamed(t *testing.T) {
@@ -97,6 +98,24 @@ func TestCallsPassAnEndpointThatIsSilentDownOrAnotherProgram(t *testing.T) {
 	equal(t, must(client.Get(ctx, key)).Value, "1")
 
 	hasReason(t, errorOf(connect(t, other.Addr().String()).Put(ctx, key, "2")), "protocol")
+}
+
+func TestACallOnAReplacedConnectionNamesTheFailureOfItsMember(t *testing.T) {
+	ctx, _, key := begin(t)
+	client := connect(t, shared.Endpoints[0])
+	must(client.Get(ctx, key))
+
+	m := client.members.all()[0]
+	stream := must(health.NewHealthClient(m.conn).Watch(ctx, &health.HealthCheckRequest{}))
+	must(stream.Recv())
+
+	// While this call waits, another learns that the member is cut off.
+	time.Sleep(redialInterval)
+	client.noteFailure(m, &Error{Reason: ReasonNoQuorum, Message: "the leader has no quorum"})
+
+	if _, err := stream.Recv(); !strings.Contains(err.Error(), "the leader has no quorum") {
+		t.Fatalf("got %v", err)
+	}
 }
 
 func TestAClientStaysWithItsCluster(t *testing.T) {

@@ -30,7 +30,7 @@ func (c *Client) noteFailure(m *member, failure *Error) {
 
 	ageMin := redialInterval * time.Duration(len(c.members.all()))
 	if s := m.socket.Load(); s != nil && !isRecent(s.openedAt, ageMin) && c.areAllFailing() {
-		s.Close()
+		s.closeFor(failure)
 	}
 }
 
@@ -55,6 +55,6 @@ func (c *Client) replaceIfDead(m *member, silent *socket) {
 	// Any response will do, even an error.
 	_, _ = health.NewHealthClient(conn).Check(ctx, &health.HealthCheckRequest{})
 	if s := fresh.Load(); s != nil && s.heardAt.Load() > s.openedAt && silent.heardAt.Load() == heardAt {
-		silent.Close()
+		silent.closeFor(m.errSilent())
 	}
 }

@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"context"
+	"errors"
 	"net"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,8 @@ type socket struct {
 	heardAt  atomic.Int64 // any byte
 	bulkAt   atomic.Int64 // a part of a large response, behind which others may be queued
 	isClosed atomic.Bool
+
+	closedFor atomic.Pointer[Error] // the member's failure, if that is why the client has closed the socket
 }
 
 // openSocket connects within timeout, unless that is 0.
@@ -43,7 +46,17 @@ func (s *socket) Read(buffer []byte) (int, error) {
 	if count >= bulkBytesMin {
 		s.bulkAt.Store(now)
 	}
+
+	if failure := s.closedFor.Load(); err != nil && failure != nil {
+		return count, errors.New("the client has closed the connection: " + failure.Message)
+	}
 	return count, err
+}
+
+// closeFor closes the socket because its member has failed. The calls that were waiting on it report that failure.
+func (s *socket) closeFor(failure *Error) {
+	s.closedFor.Store(failure)
+	s.Close()
 }
 
 // Close fails all calls on the socket. gRPC connects again for the next one.
