@@ -54,6 +54,37 @@ func ExampleClient_Get_bounded() {
 	// Output: false staleness_bound
 }
 
+// All pages are from the revision of the first, whatever is written in between.
+func ExampleClient_List_pages() {
+	client := connect()
+	defer client.Close()
+	ctx := context.Background()
+
+	for _, key := range []string{"audit/1", "audit/2", "audit/3"} {
+		if _, err := client.Put(ctx, key, "entry"); err != nil {
+			log.Fatal(err)
+		}
+	}
+
+	var last string
+	var revision int64
+	for more := true; more; {
+		page, err := client.List(ctx, "audit/", quorate.WithLimit(2), quorate.WithAfter(last), quorate.WithRevision(revision))
+		if err != nil {
+			log.Fatal(err) // after ErrCompacted, start again
+		}
+
+		for _, kv := range page.KVs {
+			last = kv.Key
+		}
+		revision, more = page.Revision, page.More
+		fmt.Println(len(page.KVs), "up to", last)
+	}
+	// Output:
+	// 2 up to audit/2
+	// 1 up to audit/3
+}
+
 func ExampleClient_Put_unknownOutcome() {
 	client := connect()
 	defer client.Close()

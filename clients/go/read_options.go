@@ -52,6 +52,7 @@ func WithMinRevision(revision int64) ReadOption {
 }
 
 // WithRevision reads the keys as they were at a past revision. The read fails with [ErrCompacted] if that is too old.
+// With 0, it reads the current keys, as for the first page of a listing.
 func WithRevision(revision int64) ReadOption {
 	return func(o *readOptions) { o.revision = revision }
 }

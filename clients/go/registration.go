@@ -28,8 +28,11 @@ type Registration struct {
 // the key disappears after ttl. Ten seconds outlast most failovers. ctx limits only the first put.
 //
 // The client puts the key again whenever it is missing, for example after a long outage or a pause, and logs a warning
-// while that fails. The first put replaces any existing key, so a process that restarts can reuse its name. If another
-// client overwrites the key later, it is left alone until it is gone.
+// while that fails. The first put replaces any existing key, so a process that restarts can reuse its name. If the key is
+// overwritten later, it is left alone until it is gone.
+//
+// To change the value, call Register again, and then end the old registration. [Client.Put] would make the key permanent,
+// and a value from [Client.Update] would last only until the key is put again.
 //
 // [Registration.End] and [Client.Close] delete the key at once.
 func (c *Client) Register(ctx context.Context, key, value string, ttl time.Duration) (*Registration, error) {

@@ -23,7 +23,8 @@ type UpdateResponse struct {
 // Update replaces the value of a key with one that change computes from it, as a single atomic step. If the key is missing,
 // change gets the zero KeyValue and false. If change returns an error, Update returns that error, and writes nothing.
 //
-// The key keeps its TTL or its lease, unless you pass [WithTTL] or [WithLease].
+// The key keeps its TTL or its lease, unless you pass [WithTTL] or [WithLease]. Without these options, a missing key is
+// created as a permanent one, so check found if the key can expire.
 //
 // change runs again whenever another process changes the key first, so it must have no side effects. The updates of one
 // key by one client take turns, so change must not update that key itself. Under heavy contention between clients, an
