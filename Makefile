@@ -74,7 +74,7 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 
 ##@ Develop
 .PHONY: test test-ci test-long test-all check lint fix proto deps compiler
-.PHONY: lint-rust lint-others all-tiers ci-tier long-tier checked real-time-tests long-sim long-slow long-browser long-real-time-tests
+.PHONY: lint-rust lint-others all-tiers ci-tier long-tier checked real-time-tests long-sim long-slow long-browser long-libraries long-real-time-tests
 .PHONY: check-and-test check-in-background unoptimized-tests waiting-tests other-waiting-tests
 
 # Runs a command, and then lists the checks and tests that it has skipped.
@@ -131,13 +131,13 @@ waiting-tests:
 	@$(BOTH) test-python other-waiting-tests
 
 other-waiting-tests:
-	@$(IN_TURN) test-browser test-go test-hosts test-planted BUGS='$(CI_PLANTED)'
+	@$(IN_TURN) test-browser test-go test-libraries test-hosts test-planted BUGS='$(CI_PLANTED)'
 
 long-sim:
 	@$(STAGE) scripts/test/rust.sh long-sim
 
 long-real-time-tests:
-	@$(IN_TURN) test-planted torture-go long-slow long-browser BUGS=
+	@$(IN_TURN) test-planted torture-go long-libraries long-slow long-browser BUGS=
 
 long-slow:
 	@$(STAGE) scripts/test/rust.sh long-slow
@@ -145,6 +145,9 @@ long-slow:
 long-browser:
 	@$(STAGE) scripts/deps.sh --long
 	@$(STAGE) scripts/test/browser.sh long $(ARGS)
+
+long-libraries: deps
+	@$(LIST_SKIPS) $(STAGE) scripts/test/libraries.sh all $(ARGS)
 
 check: deps ## Run all format checks, linters and type checkers
 	@$(LIST_SKIPS) $(BOTH) lint
@@ -175,7 +178,7 @@ compiler:
 	@scripts/deps.sh --build
 
 ##+ Run one suite of test-all
-.PHONY: test-docs test-slow test-sim test-python test-go torture-go test-browser test-hosts test-planted check-macos
+.PHONY: test-docs test-slow test-sim test-python test-go torture-go test-libraries test-browser test-hosts test-planted check-macos
 
 test-docs: compiler ## Run the examples in the API documentation, and check what an embedding program compiles
 	@$(STAGE) scripts/test/rust.sh docs
@@ -194,6 +197,9 @@ test-go: deps ## Run the tests of the Go module: make test-go [ARGS='-run Watch'
 
 torture-go: deps ## Test the Go module under faults: make torture-go [ARGS='--nodes 5']
 	@$(LIST_SKIPS) $(STAGE) scripts/test/go.sh torture $(ARGS)
+
+test-libraries: deps ## Run the quick rows of the contract on all three libraries; needs root: make test-libraries [ARGS='-k go']
+	@$(LIST_SKIPS) $(STAGE) scripts/test/libraries.sh quick $(ARGS)
 
 test-browser: deps ## Test the console and the playground in Chromium
 	@$(LIST_SKIPS) $(STAGE) scripts/test/browser.sh test $(ARGS)

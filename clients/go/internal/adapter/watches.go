@@ -1,0 +1,25 @@
+package main
+
+import "context"
+
+func (s *session) watch(ctx context.Context, r request) (any, error) {
+	// A caller cannot tell when a watch from 0 has begun, so the module's guide starts a watch after a read.
+	if r.Revision == nil {
+		got, err := s.client.Get(ctx, r.Key)
+		if err != nil {
+			return nil, err
+		}
+		r.Revision = new(got.Revision + 1)
+	}
+	r.send("item", "started")
+
+	for change, err := range s.client.WatchPrefix(context.Background(), r.Key, *r.Revision) {
+		if err != nil {
+			return nil, err
+		}
+		for _, event := range change.Events {
+			r.send("item", event.Key)
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,45 @@
+#!/bin/sh
+# Runs the contract of the Rust, Python and Go libraries (tests/libraries/README.md).
+#   scripts/test/libraries.sh quick [ARGS…]   the rows for CI; ARGS go to pytest, as in -k 'lost_responses and go'
+#   scripts/test/libraries.sh all [ARGS…]     all rows
+# Variables:
+#   QUORATE_BIN     the members' program [default: the slow tests' build]
+#   QUORATE_WHEEL   the Python package [default: a wheel of the slow tests' build]
+set -eu
+cd "$(dirname "$0")/../.."
+. scripts/lib.sh
+
+# Each tier builds Go as its other tests do, so that it finds the dependencies in the cache.
+case "${1:-}" in
+    quick) rows=--quick race=-race gcflags='all=-N -l -dwarf=false' ;;
+    all) rows='' race='' gcflags='' ;;
+    *) fail "usage: $0 quick [ARGS…] | all [ARGS…]" ;;
+esac
+shift
+
+name="the contract of the libraries"
+for tool in pytest ip nft tc haproxy; do can_check "$name" $tool || exit 0; done
+has_go_for clients/go "$name" || exit 0
+if ! unshare --net --mount --pid --fork nft add table bridge faults 2>/dev/null; then
+    skip "$name" "root, network namespaces and nftables for bridges"
+    exit 0
+fi
+
+work=$PWD/target/libraries
+# Without a cache, each adapter and each row compiles all its imports.
+export PYTHONPYCACHEPREFIX="$work/cache"
+unset PYTHONDONTWRITEBYTECODE
+
+$CARGO build --locked --profile checked --bin quorate --example adapter
+built=$(target_dir)/checked
+go build -C clients/go -trimpath -buildvcs=false $race ${gcflags:+-gcflags "$gcflags"} -o "$work/go-adapter" ./internal/adapter
+wheel=${QUORATE_WHEEL:-$(python3 crates/python/backend/quorate_build.py "$work" checked)}
+rm -rf "$work/site"
+python3 -m zipfile --extract "$wheel" "$work/site"
+
+python3 -m pytest -q -p no:cacheprovider tests/libraries $rows \
+    --quorate="$(realpath "${QUORATE_BIN:-$built/quorate}")" \
+    --rust-adapter="'$built/examples/adapter'" \
+    --python-adapter="env 'PYTHONPATH=$work/site' 'PYTHONPYCACHEPREFIX=$work/cache' python3 '$PWD/tests/libraries/adapters/python.py'" \
+    --go-adapter="env GORACE=halt_on_error=1 '$work/go-adapter'" \
+    "$@"

@@ -1,0 +1,147 @@
+//! Lets the libraries' suite drive the Rust client. `tests/libraries/README.md` describes the protocol.
+
+mod keys;
+mod locks;
+mod watches;
+
+use std::{cell::RefCell, collections::HashMap, env, io, rc::Rc, time::Duration};
+
+use quorate::{Client, ClientBuilder, Credentials, Error, LockGuard, TlsFiles};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader, stdin},
+    runtime::Handle,
+    task::{LocalSet, spawn_local},
+};
+use tokio_util::sync::CancellationToken;
+
+/// A command, with the arguments of all commands. Times are in seconds.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Request {
+    id: u64,
+    command: String,
+    timeout: Option<f64>,
+    cluster_id: Option<String>,
+    key: String,
+    size: Option<usize>,
+    ttl: Option<f64>,
+    lock: Option<u64>,
+    level: Option<String>,
+    route: Option<String>,
+    revision: u64,
+    gets: Vec<String>,
+    puts: Vec<String>,
+}
+
+impl Request {
+    fn timeout(&self) -> Option<Duration> {
+        self.timeout.map(Duration::from_secs_f64)
+    }
+
+    fn ttl(&self) -> Option<Duration> {
+        self.ttl.map(Duration::from_secs_f64)
+    }
+
+    /// Reports one item of a command that streams.
+    fn emit(&self, item: impl Into<Value>) {
+        println!("{}", json!({"id": self.id, "item": item.into()}));
+    }
+}
+
+/// A client, and what it holds.
+struct Session {
+    client: Client,
+    /// The locks, by the id of the command that has taken them.
+    locks: RefCell<HashMap<u64, LockGuard<Client>>>,
+    /// A Rust program closes a client by dropping it, and all its calls. This token does that to the calls.
+    closed: CancellationToken,
+}
+
+type Outcome = Result<Value, Error>;
+
+/// Runs a command that needs a client. Returns `None` if there is no such command.
+async fn run(session: &Session, request: &Request) -> Option<Outcome> {
+    Some(match request.command.as_str() {
+        "put" => keys::put(session, request).await,
+        "get" => keys::get(session, request).await,
+        "list" => keys::list(session, request).await,
+        "txn" => keys::txn(session, request).await,
+        "lock" => locks::lock(session, request).await,
+        "unlock" => locks::unlock(session, request).await,
+        "held" => Ok(locks::is_held(session, request).into()),
+        "work" => locks::work(session, request).await,
+        "lead" => locks::lead(session, request).await,
+        "watch" => watches::watch(session, request).await,
+        "mirror" => watches::mirror(session, request).await,
+        _ => return None,
+    })
+}
+
+/// Builds a client from the environment and the options of `connect`.
+fn build_client(request: &Request) -> Result<Client, Error> {
+    let variable = |name: &str| env::var(format!("QUORATE_{name}")).ok();
+    let file = |name: &str| variable(name).unwrap_or_default().into();
+    let tls =
+        TlsFiles { ca: file("CLIENT_TLS_CA"), cert: file("CLIENT_TLS_CERT"), key: file("CLIENT_TLS_KEY") };
+    let login = variable("USER").zip(variable("PASSWORD"));
+    let credentials = login.map(|(user, password)| Credentials::password(user, password));
+
+    let _ = &request.cluster_id;
+    ClientBuilder::new(variable("ENDPOINTS")).tls(tls.if_any()).credentials(credentials).build()
+}
+
+fn respond(request: &Request, outcome: Outcome) {
+    match outcome {
+        Ok(result) => println!("{}", json!({"id": request.id, "result": result})),
+        Err(error) => fail(request, error.reason(), &error.to_string(), error.maybe_committed()),
+    }
+}
+
+fn fail(request: &Request, reason: &str, message: &str, maybe_applied: bool) {
+    let error = json!({"reason": reason, "message": message, "maybe_applied": maybe_applied});
+    println!("{}", json!({"id": request.id, "error": error}));
+}
+
+async fn run_and_respond(session: Rc<Session>, request: Request) {
+    match session.closed.run_until_cancelled(run(&session, &request)).await {
+        Some(Some(outcome)) => respond(&request, outcome),
+        Some(None) => fail(&request, "unsupported", &request.command, false),
+        None => fail(&request, "closed", "the call was dropped", true),
+    }
+}
+
+async fn serve() -> io::Result<()> {
+    let mut lines = BufReader::new(stdin()).lines();
+    let mut session = None;
+
+    while let Some(line) = lines.next_line().await? {
+        let request: Request = serde_json::from_str(&line)?;
+        match request.command.as_str() {
+            "connect" => {
+                let connected = build_client(&request).map(|client| {
+                    let (locks, closed) = Default::default();
+                    session = Some(Rc::new(Session { client, locks, closed }));
+                    Value::Null
+                });
+                respond(&request, connected);
+            }
+            "close" => {
+                session.take().expect("a client is open").closed.cancel();
+                respond(&request, Ok(Value::Null));
+            }
+            // The adapter's own tasks are local, so the runtime does not count them.
+            "tasks" => respond(&request, Ok(Handle::current().metrics().num_alive_tasks().into())),
+            _ => {
+                spawn_local(run_and_respond(session.clone().expect("a client is open"), request));
+            }
+        }
+    }
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> io::Result<()> {
+    LocalSet::new().run_until(serve()).await
+}

@@ -1,0 +1,225 @@
+"""A client has much to do, or the cluster can do little. These rows judge by counts of calls and bytes."""
+
+import time
+from concurrent.futures import FIRST_COMPLETED, wait
+
+from harness.library import expect_success, outcomes
+from harness.table import row
+from harness.waiting import eventually
+
+MEGABYTE = 1_000_000
+MANY = 5000
+HOUR = 3600
+
+
+@row("holders", "waiters", size=3, apart=True)
+def outage(cluster, library, role):
+    """Without a quorum, a client with 100 holders or waiters makes fewer than 20 calls a second."""
+    names = [f"shards/{number}" for number in range(100)]
+    rivals = len(names) if role == "waiters" and cluster.enqueue(*names) else 0
+    client = library.connect()
+    locks = [client.begin_lock(name) for name in names]
+    eventually(lambda: cluster.count("shards/") == rivals + len(names), "all callers are in their queues")
+    if role == "holders":
+        expect_success(locks)
+    assert cluster.calls() > 0, "the metrics count no calls"
+
+    cluster.lose_quorum()
+    # The leases run out at the end of the first period.
+    rates = []
+    for _ in range(2):
+        before, began = cluster.calls(), time.monotonic()
+        time.sleep(10)
+        rates.append(round((cluster.calls() - before) / (time.monotonic() - began)))
+    assert max(rates) < 20, f"the client has made {rates} calls a second"
+
+
+@row(size=3, apart=True)
+def starved_members(cluster, library):
+    """500 callers contend for a lock on members with a tenth of a core. The lock keeps changing hands."""
+    client = library.connect()
+    client.do("put", key="session")
+    cluster.starve(0.1)
+
+    # The limit is the members' CPU time, of which a busy machine takes nothing away.
+    handovers, limit, deadline = 0, cluster.cpu_seconds() + 6, time.monotonic() + 300
+    waiters = {client.begin_lock("contended") for _ in range(500)}
+    while handovers < 100:
+        has_time = cluster.cpu_seconds() < limit and time.monotonic() < deadline
+        assert has_time and waiters, f"{handovers} hand-overs; {len(waiters)} callers still wait"
+        ended, waiters = wait(waiters, 0.5, FIRST_COMPLETED)
+        for call in ended:
+            if not call.failure():
+                client.begin("unlock", lock=call.number)
+                handovers += 1
+
+
+def transfer(cluster, library, client, direction, begin_large, small):
+    """Checks a transfer of 20 MB, which takes longer than the TTL of a lock."""
+    lock = client.lock(f"locks/{library}")
+    cluster.network.throttle(library.host, direction)
+    start = client.traffic(direction)
+    large = begin_large()
+    eventually(lambda: client.traffic(direction) > start + MEGABYTE, "the transfer has begun")
+
+    before = client.traffic(direction)
+    client.do(small, key="small")
+    passed = client.traffic(direction) - before
+
+    expect_success(large, 120)
+    client.expect_held(lock)
+    total = client.traffic(direction) - start
+    assert total < 30 * MEGABYTE, f"the link has carried {total} bytes for 20 MB"
+    # This is what the link carries within the default timeout of a call.
+    assert passed < 6 * MEGABYTE, f"a small {small} has waited behind {passed} bytes"
+
+
+@row()
+def slow_upload(cluster, library):
+    """During an upload over a slow link, a client keeps its lock, sends each byte about once, and serves small calls."""
+    client = library.connect([*cluster.endpoints, f"{cluster.network.address(1)}:7401"])
+
+    def upload():
+        return [client.begin("put", key=f"{library}/{number}", size=25_000, timeout=120) for number in range(800)]
+
+    transfer(cluster, library, client, "upload", upload, "put")
+
+
+@row("put", "get")
+def slow_download(cluster, library, small):
+    """During a download over a slow link, a client keeps its lock, gets each byte about once, and serves small calls."""
+    yield lambda: cluster.put("large", "x" * MEGABYTE)
+    client = library.connect()
+    if small == "get":
+        # A client can tell only from an earlier response that its gets are large.
+        client.do("get", key="large")
+
+    transfer(
+        cluster,
+        library,
+        client,
+        "download",
+        lambda: [client.begin("get", key="large", timeout=120) for _ in range(20)],
+        small,
+    )
+
+
+def expect_only(calls, *allowed):
+    assert set(outcomes(calls)) <= set(allowed), f"the outcomes are {dict(outcomes(calls))}"
+
+
+def begin_many(begin, count_settled):
+    """Begins MANY calls, a few hundred at a time, and waits until each has taken effect or ended."""
+    calls = []
+    while len(calls) < MANY:
+        calls.extend(map(begin, range(len(calls), len(calls) + 250)))
+        eventually(
+            lambda: count_settled(calls) >= len(calls), lambda: f"all calls have settled: {dict(outcomes(calls))}"
+        )
+    return calls
+
+
+def count_failed(calls):
+    return sum(call.done() and call.exception() is not None for call in calls)
+
+
+# This is the default of a member with up to 1 GiB of memory. It allows a connection 4,608 lasting streams.
+crowd = row(flags=["--client-bytes-max=128MiB"], apart=True, is_heavy=True)
+
+
+@crowd
+def many_locks(cluster, library):
+    """One client takes 5,000 locks. It keeps all that it gets, and any excess fails with `overloaded`."""
+    client, ttl = library.connect(), 25
+    own = client.lock("own")
+    locks = begin_many(
+        lambda number: client.begin_lock(f"shards/{number}", ttl), lambda calls: sum(call.done() for call in calls)
+    )
+    expect_only(locks, "ok", "overloaded")
+
+    time.sleep(ttl)
+    held = [client.begin("held", lock=lock.number) for lock in locks if not lock.failure()]
+    lost = sum(not call.value() for call in held)
+    assert held and not lost, f"{lost} of {len(held)} locks are lost"
+    assert cluster.count("shards/") >= len(held)
+    client.expect_held(own)
+
+
+@crowd
+def many_waiters(cluster, library):
+    """One client has 5,000 waiters. Each is queued or fails with `overloaded`, and the client keeps its other lock."""
+    client = library.connect()
+    own, rival = client.lock("own"), cluster.enqueue("busy")
+    waiters = begin_many(
+        lambda _: client.begin_lock("busy", HOUR), lambda calls: cluster.count("busy/") - 1 + count_failed(calls)
+    )
+
+    time.sleep(10)  # The TTL of the other lock.
+    client.expect_held(own)
+    expect_only(waiters, "pending", "overloaded")
+
+    cluster.revoke(rival)
+    eventually(lambda: outcomes(waiters)["ok"] == 1, "the first waiter has the lock")
+
+
+@crowd
+def many_watches(cluster, library):
+    """One client has 5,000 watches. Each reports its change or fails with `overloaded`, and the client keeps its lock."""
+    client = library.connect()
+    own, start = client.lock("own"), cluster.put("start") + 1
+    keys = [f"users/{number}/" for number in range(MANY)]
+    watches = [client.begin("watch", key=key, revision=start, timeout=None) for key in keys]
+    cluster.put_all(keys)
+
+    def count_silent():
+        return sum(key not in watch.items and not watch.done() for key, watch in zip(keys, watches, strict=True))
+
+    eventually(lambda: not count_silent(), lambda: f"all watches have reported, but {count_silent()} are silent", 60)
+    expect_only(watches, "pending", "overloaded")
+    time.sleep(10)  # The TTL of the lock.
+    client.expect_held(own)
+
+
+@row(quick=True)
+def large_transactions(cluster, library):
+    """Concurrent transactions have more responses than a session can store. All finish, and each is applied once."""
+    yield lambda: cluster.put("document", "x" * 200_000)
+    client, txns = library.connect(), []
+    for number in range(256):
+        running = [call for call in txns if not call.done()]
+        assert len(running) < 64 or wait(running, 20, FIRST_COMPLETED).done, (
+            f"none ends any more: {dict(outcomes(txns))}"
+        )
+        txns.append(client.begin("txn", gets=["document"], puts=[f"{library}/{number}"], timeout=120))
+
+    expect_success(txns)
+    assert {tuple(call.value()) for call in txns} == {(200_000,)}, "a transaction has not read the document"
+    assert {pair["version"] for pair in cluster.pairs(f"{library}/")} == {"1"}, "a transaction was applied twice"
+
+
+@row("locks", "watches", flags=["--leases-max=40", "--watches-max=40"], apart=True)
+def full_limit(cluster, library, kind):
+    """A client's own calls keep a limit full. The excess fails with `overloaded`, even without a deadline."""
+    client, start = library.connect(), cluster.put("start") + 1
+    if kind == "locks":
+        calls = [client.begin_lock(f"shards/{number}", HOUR) for number in range(60)]
+    else:
+        calls = [client.begin("watch", key=f"users/{number}", revision=start, timeout=None) for number in range(60)]
+
+    eventually(lambda: outcomes(calls)["overloaded"] >= 20, lambda: f"the excess has failed: {dict(outcomes(calls))}")
+    expect_only(calls, "ok", "pending", "overloaded")
+    assert outcomes(calls)["overloaded"] < 60, "no call has succeeded"
+
+
+@row(apart=True)
+def refreshed_ttl(cluster, library):
+    """A key that is put again and again with a long TTL leaves no leases behind."""
+    client = library.connect()
+    for _ in range(40):
+        client.do("put", key="heartbeat", ttl=HOUR)
+
+    def count_leases():
+        return len(cluster.ask("lease/leases").get("leases", []))
+
+    assert int(cluster.pairs("heartbeat")[0].get("lease", 0)), "the key has no lease"
+    eventually(lambda: count_leases() < 5, lambda: f"few leases are left, instead of {count_leases()}")

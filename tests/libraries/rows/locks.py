@@ -1,0 +1,201 @@
+"""Waiters keep their order, and holders learn of a loss."""
+
+import socket
+import time
+
+from harness.library import outcomes
+from harness.proxy import StreamEndingProxy
+from harness.table import row
+from harness.waiting import eventually
+
+# What fills up, and the reason of the errors while it is full.
+FULL = {"disk": "no_space", "index": "too_large"}
+SMALL_INDEX = ["--index-bytes-max=1MiB", "--history-kept=0s"]
+
+
+def start_proxy(cluster):
+    cluster.network.hide_members()
+    return StreamEndingProxy(cluster.network, cluster.follower(), seconds=3)
+
+
+@row("restart", "proxy", "signing_key", size=3, quick=["restart"])
+def order(cluster, library, trouble):
+    """Waiters keep their order through a rolling restart, a proxy that ends long streams, and a new signing key."""
+    endpoints, login = None, {}
+    if trouble == "proxy":
+        proxy = yield lambda: start_proxy(cluster)
+        endpoints = [proxy.endpoint]
+    if trouble == "signing_key":
+        yield lambda: cluster.enable_auth(shop="secret")
+        login = {"USER": "shop", "PASSWORD": "secret"}
+
+    name, client, waiters = f"locks/{library}", library.connect(endpoints, **login), []
+    holder = cluster.enqueue(name)
+    for _ in range(3):
+        waiters.append(client.begin_lock(name, ttl=30))
+        eventually(lambda: cluster.count(f"{name}/") == 1 + len(waiters), "the waiter is in the queue")
+    # A waiter that joins again ends up behind this rival, which never leaves.
+    cluster.enqueue(name)
+    queue = [pair["key"] for pair in cluster.pairs(f"{name}/")]
+
+    if trouble == "restart":
+        yield cluster.restart_in_turn
+    if trouble == "proxy":
+        time.sleep(3 * proxy.seconds)
+        assert proxy.ended, "the proxy has ended no stream"
+    if trouble == "signing_key":
+        yield lambda: cluster.command("auth", "rotate-key")
+        # Members check the tokens of open streams only now and then.
+        time.sleep(5)
+
+    assert [pair["key"] for pair in cluster.pairs(f"{name}/")] == queue, "the queue has changed"
+    cluster.revoke(holder)
+    for position, waiter in enumerate(waiters):
+        waiter.value()
+        assert not any(later.done() for later in waiters[position + 1 :]), "a later waiter has ended too"
+        client.do("unlock", lock=waiter.number)
+
+
+@row(quick=True)
+def revoked_waiter(cluster, library):
+    """A waiter is frozen when its turn comes, and its lease is revoked. It does not get the lock."""
+    prefix, client = f"locks/{library}/", library.connect()
+    names = [f"{prefix}{number}" for number in range(12)]
+    holder = cluster.enqueue(*names)
+    waiters = [client.begin_lock(name, ttl=300) for name in names]
+    eventually(lambda: cluster.count(prefix) == 2 * len(names), "all waiters are in their queues")
+    # A waiter that has not yet read its queue would see the revocation anyway.
+    time.sleep(1)
+
+    client.pause()
+    cluster.revoke(holder)
+    eventually(lambda: any(client.connections().values()), "the news has reached the waiters' sockets")
+    for pair in cluster.pairs(prefix):
+        cluster.revoke(pair["lease"])
+    cluster.enqueue(*names)
+    client.resume()
+
+    def have_reacted():
+        return cluster.count(prefix) - len(names) + sum(call.done() for call in waiters) >= len(names)
+
+    eventually(have_reacted, "each waiter has ended, or joined its queue again")
+    assert not outcomes(waiters)["ok"], f"revoked waiters have got locks that a rival holds: {dict(outcomes(waiters))}"
+
+
+@row(quick=True)
+def paused_holder(cluster, library):
+    """A holder is paused beyond its TTL. The check that its guide teaches reports the loss before the next step."""
+    # A late check loses a race with the library's timer, so each process is another chance to go wrong.
+    clients, jobs = [library.connect() for _ in range(3)], []
+    for number, client in enumerate(clients):
+        locks = [client.lock(f"locks/{library}/{number}-{shard}", ttl=5) for shard in range(4)]
+        jobs += [client.begin("work", lock=lock) for lock in locks]
+    for job in jobs:
+        job.wait_for_items(bool, "the work has begun")
+
+    for client in clients:
+        client.pause()
+    eventually(lambda: not cluster.count(f"locks/{library}/"), "the locks have expired")
+    expired = time.time()
+    for client in clients:
+        client.resume()
+
+    late = sum(job.value() > expired for job in jobs)
+    assert not late, f"{late} of {len(jobs)} holders have taken a step after their lock had expired"
+
+
+@row("deleted", "overwritten", quick=["deleted"])
+def broken_key(cluster, library, change):
+    """An operator deletes a holder's key, or moves it to another lease. The holder learns of the loss."""
+    name, client = f"locks/{library}", library.connect()
+    lock = client.lock(name)
+    if change == "deleted":
+        cluster.delete(f"{name}/")
+    else:
+        cluster.put(cluster.pairs(f"{name}/")[0]["key"], lease=cluster.enqueue())
+
+    eventually(lambda: not client.do("held", lock=lock), "the holder knows of its loss")
+    assert client.begin("put", key="key", lock=lock).reason() == "lock_lost"
+
+
+@row(quick=True)
+def holder_is_named(cluster, library):
+    """A lock without a value of its own tells the operator which host and process hold it."""
+    client = library.connect()
+    client.lock(f"locks/{library}")
+
+    value = cluster.pairs(f"locks/{library}/")[0]["value"]
+    assert socket.gethostname() in value and str(client.process.pid) in value, f"the lock has the value {value!r}"
+
+
+def fill(cluster, what):
+    def rejects_a_put(key="probe"):
+        return not cluster.call(1, "kv/put", {"key": key})
+
+    if what == "disk":
+        cluster.resize_disk(free_mib=100)
+        eventually(lambda: rejects_a_put("aw=="), "the disk is full")
+        return
+    # Each key takes 3 kB, and the index has room for a few hundred.
+    assert any(rejects_a_put(f"Zmls{number:04}" * 500) for number in range(2000)), "the index does not fill up"
+
+
+def free(cluster, what):
+    if what == "disk":
+        cluster.resize_disk(free_mib=1000)
+    else:
+        cluster.ask("kv/compaction", revision=cluster.delete("fil"))
+    cluster.put("probe")
+
+
+@row(*FULL, flags=SMALL_INDEX)
+def full(cluster, library, what):
+    """While the disk or index is full, errors name the cause. A holder stays, and its waiter and new callers resume."""
+    name, client = f"locks/{library}", library.connect()
+    lock, waiter = client.lock(name), client.begin_lock(name)
+    eventually(lambda: cluster.count(f"{name}/") == 2, "the waiter is in the queue")
+
+    yield lambda: fill(cluster, what)
+    # The key is as long as those that no longer fit.
+    long_name = f"{library}{'x' * 3000}"
+    for call in client.begin("put", key=long_name, timeout=5), client.begin_lock(long_name, timeout=5):
+        assert call.reason() == FULL[what], f"{call.command} has ended with {str(call.failure())[:300]}"
+
+    yield lambda: free(cluster, what)
+    client.expect_held(lock)
+    client.do("unlock", lock=lock)
+    waiter.value()
+    client.lock(long_name)
+
+
+@row()
+def restore(cluster, library):
+    """After a restore, errors name the cause, holders and waiters end, and a new client gets a higher token."""
+    name, client = f"locks/{library}", library.connect()
+    holder = client.begin_lock(name)
+    token = holder.value()
+    waiter = client.begin_lock(name)
+    eventually(lambda: cluster.count(f"{name}/") == 2, "the waiter is in the queue")
+
+    yield cluster.restore
+    eventually(lambda: client.begin("put", key="key", timeout=3).reason() == "wrong_cluster", "a put names the cause")
+    eventually(lambda: not client.do("held", lock=holder.number), "the holder knows of its loss")
+    assert waiter.reason() == "wrong_cluster", f"the waiter has ended with {waiter.failure()}"
+    assert library.connect().begin_lock(name).value() > token
+
+
+@row(*FULL, "restore", flags=SMALL_INDEX, apart=True, lacks={"go": "lead"})
+def election_loop(cluster, library, trouble):
+    """A leader loses its term to a full disk or index, or to a restore. Its loop wins a new term afterwards."""
+    name = "x" * 3000
+    terms = library.connect().begin("lead", key=name, ttl=5)
+    terms.wait_for_items(bool, "the candidate leads")
+
+    if trouble == "restore":
+        cluster.restore()
+    else:
+        fill(cluster, trouble)
+        cluster.revoke(cluster.pairs(f"{name}/")[0]["lease"])
+        eventually(lambda: cluster.calls("grpc_server_handled_total", "ResourceExhausted"), "a campaign is rejected")
+        free(cluster, trouble)
+    terms.wait_for_items(lambda tokens: tokens[-1] > tokens[0], "the candidate leads again")

@@ -1,0 +1,92 @@
+"""A watch misses nothing, and is never silently deaf."""
+
+import time
+from itertools import count
+
+from harness.table import row
+from harness.waiting import PATIENCE, eventually
+
+
+@row(size=3, quick=True)
+def hanging_endpoint(cluster, library):
+    """A watch starts while its first endpoint hangs. It misses no change after its documented start."""
+    victim = yield cluster.follower
+    client = library.connect(sorted(cluster.endpoints, key=lambda endpoint: endpoint != cluster.endpoint(victim)))
+    client.do("get", key="key", level="eventual")
+
+    yield lambda: cluster.inflict("paused", victim)
+    watch = client.watch(f"{library}/")
+    keys = [f"{library}/{number}" for number in range(3)]
+    for key in keys:
+        cluster.put(key)
+
+    watch.wait_for_items(lambda seen: keys[-1] in seen, "the watch has the last change")
+    assert watch.items == keys, f"the watch has reported {watch.items}"
+
+
+@row(size=3)
+def own_write(cluster, library):
+    """A watch without a start does not report the client's earlier write, even if its member lags."""
+    laggard = yield cluster.follower
+    endpoints = sorted(cluster.endpoints, key=lambda endpoint: endpoint != cluster.endpoint(laggard))
+    # A client may pick its member at random, so each one is another chance to go wrong.
+    clients = [library.connect(endpoints) for _ in range(4)]
+
+    yield lambda: cluster.network.delay(laggard, 100)
+    for number, client in enumerate(clients):
+        prefix, later = f"{library}/{number}/", count()
+        client.do("get", key="key", level="eventual")
+        client.do("put", key=f"{prefix}own")
+        watch = client.watch(prefix, start=0)
+        eventually(lambda: watch.items or not cluster.put(f"{prefix}{next(later)}"), "the watch reports a change")  # noqa: B023
+        assert f"{prefix}own" not in watch.items, "the watch has reported a write that the client had seen"
+
+
+@row(quick=True)
+def future_revision(cluster, library):
+    """A watch from beyond the cluster's next revision, as after a rebuild, fails. One from the next revision works."""
+    revision = yield lambda: cluster.put("key")
+    client = library.connect()
+    beyond = client.begin("watch", key=f"{library}/", revision=revision + 1000)
+    watch = client.watch(f"{library}/", start=revision + 1)
+    assert beyond.reason(PATIENCE) == "future_revision", f"the watch has ended with {beyond.failure()}"
+
+    cluster.put(f"{library}/key")
+    watch.wait_for_items(bool, "the watch from the next revision has the change")
+
+
+@row(quick=True)
+def rebuilt_cluster(cluster, library):
+    """The cluster starts again from empty disks. An open watch fails, and names the cause."""
+    watch = library.connect().watch(f"{library}/")
+    cluster.put(f"{library}/old")
+    watch.wait_for_items(bool, "the watch has the change")
+
+    yield cluster.rebuild
+    assert watch.reason(PATIENCE) == "wrong_cluster", f"the watch has ended with {watch.failure()}"
+
+
+@row(size=3, lacks={"go": "mirror"})
+def lost_quorum(cluster, library):
+    """A program that follows keys can tell when the cluster has lost its quorum, and when it is back."""
+    contact = library.connect().begin("mirror", key=f"{library}/")
+    contact.wait_for_items(lambda states: states[-1:] == [True], "the mirror is in contact")
+
+    yield cluster.lose_quorum
+    contact.wait_for_items(lambda states: not states[-1], "the mirror is out of contact")
+
+    yield cluster.start_all
+    contact.wait_for_items(lambda states: states[-1], "the mirror is in contact again")
+
+
+@row()
+def quiet_key(cluster, library):
+    """Other keys change, old history is compacted, and the member restarts. A watch on a quiet key continues."""
+    watch = library.connect().watch(f"{library}/")
+    revision = yield lambda: [cluster.put("other") for _ in range(5)][-1]
+    # Members keep at least the last 10 s of history, even when they run out of space.
+    time.sleep(11)
+
+    yield lambda: (cluster.ask("kv/compaction", revision=revision), cluster.restart_in_turn())
+    cluster.put(f"{library}/key")
+    watch.wait_for_items(bool, "the watch has the change")

@@ -1,0 +1,15 @@
+"""One test for each cell of the table: `make test-libraries`."""
+
+import pytest
+from harness.table import ROWS
+
+
+def test_row(plays, record_property, name, library):
+    declared = ROWS[name].lacks.get(library)
+    for key, value in {"name": name, "library": library, "text": f"lacks {declared}" if declared else "ok"}.items():
+        record_property(key, value)
+
+    outcome = plays[name, library].result()[library]
+    if "failure" in outcome:
+        pytest.fail(outcome["failure"], pytrace=False)
+    assert outcome.get("lacks") == declared, "the row's `lacks` must name exactly what the library does not support"
