@@ -15,7 +15,7 @@ def pytest_addoption(parser):
     for library in LIBRARIES:
         parser.addoption(f"--{library}-adapter", required=True, type=shlex.split, help="the command of the adapter")
     parser.addoption("--quick", action="store_true", help="play only the rows for CI")
-    parser.addoption("--jobs", type=int, default=4, help="how many light rows run at once")
+    parser.addoption("--jobs", type=int, default=6, help="how many light rows run at once")
 
 
 def pytest_generate_tests(metafunc):

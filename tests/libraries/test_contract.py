@@ -12,4 +12,5 @@ def test_row(plays, record_property, name, library):
     outcome = plays[name, library].result()[library]
     if "failure" in outcome:
         pytest.fail(outcome["failure"], pytrace=False)
-    assert outcome.get("lacks") == declared, "the row's `lacks` must name exactly what the library does not support"
+    if outcome.get("lacks") != declared:
+        pytest.fail(f"the library lacks {outcome.get('lacks')}, but the row's `lacks` says {declared}", pytrace=False)

@@ -24,7 +24,10 @@ TIMING = ["--heartbeat=150ms", "--election-timeout-min=500ms", "--election-timeo
 # The files of the members and of the clients, and the files that `quorate cert` has made for them.
 MEMBER_FILES = {"member.pem": "quorate.example.com.pem", "member-key.pem": "quorate.example.com-key.pem"}
 CLIENT_FILES = {"client.pem": "admin.pem", "client-key.pem": "admin-key.pem"}
+# The host of the other cluster.
 STRANGER = 6
+# In seconds, as in Linux's CPU controller.
+QUOTA_PERIOD = 0.1
 
 
 def encode(text):
@@ -82,14 +85,14 @@ class Cluster(HostsCluster):
     def follower(self):
         return min(set(self.healthy()) - {self.leader()})
 
-    def calls(self, metric="grpc_server_started_total", label=""):
+    def calls(self):
         """Returns the number of calls of Quorate's own API, summed over the healthy members."""
         total = 0
         for member in self.healthy():
             status, text = self.request(member, 7601, "/metrics", timeout=PATIENCE)
             assert status == 200, f"member {member} has no metrics"
-            lines = re.findall(rf"^{metric}\{{.*quorate\.v1.*", text, re.MULTILINE)
-            total += sum(float(line.split()[-1]) for line in lines if label in line)
+            lines = re.findall(r"^grpc_server_started_total\{.*quorate\.v1.*", text, re.MULTILINE)
+            total += sum(float(line.split()[-1]) for line in lines)
         return int(total)
 
     # Keys and locks
@@ -102,7 +105,7 @@ class Cluster(HostsCluster):
                 status, text = self.request(member, 7401, f"/v3/{route}", body)
                 if status == 200:
                     return json.loads(text)
-                if status == 401 and self.root_password:
+                if status in (400, 401) and self.root_password:
                     self.token = self.command("auth", "login").strip()
             assert time.monotonic() < deadline, f"{route} fails with status {status}: {text}"
             time.sleep(0.1)
@@ -236,20 +239,33 @@ class Cluster(HostsCluster):
         size = shutil.disk_usage(".").used + (free_mib << 20)
         subprocess.run(["mount", "-o", f"remount,size={size}", Path.cwd()], check=True)
 
+    def cpu_seconds(self):
+        """Reads the members' CPU clocks, as clock_getcpuclockid(3) names them. /proc is too coarse for `starve`."""
+        return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.pids())
+
     def starve(self, share):
-        """From now on, pauses the members whenever they have used more than this share of a core."""
+        """From now on, lets the members use only this share of a core, as a CPU quota does."""
+
+        def signal_all(number):
+            for process in self.members.values():
+                process.send_signal(number)
 
         def limit():
-            credit, last, used = 0, time.monotonic(), self.cpu_seconds()
+            # If this thread woke up late, the members would run too long, and then pause for whole seconds.
+            os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), -20)
             while True:
-                time.sleep(0.02)
-                now, total = time.monotonic(), self.cpu_seconds()
-                # Like a CPU quota, this allows no saving up for later.
-                credit = min(credit + share * (now - last), 0.02) - (total - used)
-                last, used = now, total
-                for process in self.members.values():
-                    process.send_signal(signal.SIGCONT if credit > 0 else signal.SIGSTOP)
+                began, used = time.monotonic(), self.cpu_seconds()
+                signal_all(signal.SIGCONT)
+                while self.cpu_seconds() - used < share * QUOTA_PERIOD:
+                    time.sleep(0.004)
 
+                signal_all(signal.SIGSTOP)
+                time.sleep(max(0, began + (self.cpu_seconds() - used) / share - time.monotonic()))
+
+        # The members must get their whole share, even on a busy machine.
+        for thread in (thread for pid in self.pids() for thread in os.listdir(f"/proc/{pid}/task")):
+            with contextlib.suppress(ProcessLookupError):
+                os.setpriority(os.PRIO_PROCESS, int(thread), -15)
         threading.Thread(target=limit, daemon=True).start()
 
     # Other clusters

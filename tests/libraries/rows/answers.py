@@ -35,7 +35,11 @@ def long_listing(cluster, library):
 
 def evidence_of_commands(cluster, *options):
     evidence = json.loads(cluster.command("get", "key", "--output=json", *options))["evidence"]
-    return {"level": evidence["level_served"], "mechanism": evidence["mechanism"], "role": evidence["served_by"]["role"]}
+    return {
+        "level": evidence["level_served"],
+        "mechanism": evidence["mechanism"],
+        "role": evidence["served_by"]["role"],
+    }
 
 
 def options_of(level):

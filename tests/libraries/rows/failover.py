@@ -28,6 +28,17 @@ def lead_to(cluster, address, role):
     return victim, [cluster.endpoint(member) for member in members]
 
 
+def connect_through_balancer(library, member):
+    """Returns a client on this member. On a busy machine, the balancer can take the member for dead for a moment."""
+
+    def has_reached_member():
+        library.end()
+        return library.connect().do("get", key="key", level="eventual")["member"] == member
+
+    eventually(has_reached_member, f"the balancer leads to member {member}")
+    return library.clients[-1]
+
+
 def seconds_of(action):
     began = time.monotonic()
     action()
@@ -47,7 +58,7 @@ def has_full_rate(cluster, client):
 def member(cluster, library, address, role, fault):
     """A member fails and stays so. The holder keeps its lock, a watch misses nothing, and calls regain their rate."""
     victim, endpoints = yield lambda: lead_to(cluster, address, role)
-    client = library.connect(endpoints)
+    client = connect_through_balancer(library, victim) if address == "balancer" else library.connect(endpoints)
     lock = client.lock(f"locks/{library}", TTL)
     watch = client.watch(f"{library}/")
     written = [f"{library}/before"]

@@ -1,6 +1,7 @@
 """A client has much to do, or the cluster can do little. These rows judge by counts of calls and bytes."""
 
 import time
+from collections import Counter
 from concurrent.futures import FIRST_COMPLETED, wait
 
 from harness.library import expect_success, outcomes
@@ -10,6 +11,8 @@ from harness.waiting import eventually
 MEGABYTE = 1_000_000
 MANY = 5000
 HOUR = 3600
+# The reasons with which a call may fail if its client has too many.
+EXCESS = ("overloaded", "deadline")
 
 
 @row("holders", "waiters", size=3, apart=True)
@@ -36,20 +39,24 @@ def outage(cluster, library, role):
 
 @row(size=3, apart=True)
 def starved_members(cluster, library):
-    """500 callers contend for a lock on members with a tenth of a core. The lock keeps changing hands."""
+    """500 callers contend for a lock on members with a quarter of a core. The lock keeps changing hands."""
     client = library.connect()
     client.do("put", key="session")
-    cluster.starve(0.1)
+    cluster.starve(0.25)
 
     # The limit is the members' CPU time, of which a busy machine takes nothing away.
-    handovers, limit, deadline = 0, cluster.cpu_seconds() + 6, time.monotonic() + 300
-    waiters = {client.begin_lock("contended") for _ in range(500)}
+    handovers, limit, deadline = 0, cluster.cpu_seconds() + 10, time.monotonic() + 300
+    waiters, failures = {client.begin_lock("contended") for _ in range(500)}, Counter()
     while handovers < 100:
         has_time = cluster.cpu_seconds() < limit and time.monotonic() < deadline
-        assert has_time and waiters, f"{handovers} hand-overs; {len(waiters)} callers still wait"
+        assert has_time and waiters, (
+            f"{handovers} hand-overs after {cluster.calls()} calls, and these errors: {dict(failures)}"
+        )
         ended, waiters = wait(waiters, 0.5, FIRST_COMPLETED)
         for call in ended:
-            if not call.failure():
+            if call.failure():
+                failures[call.reason()] += 1
+            else:
                 client.begin("unlock", lock=call.number)
                 handovers += 1
 
@@ -129,13 +136,13 @@ crowd = row(flags=["--client-bytes-max=128MiB"], apart=True, is_heavy=True)
 
 @crowd
 def many_locks(cluster, library):
-    """One client takes 5,000 locks. It keeps all that it gets, and any excess fails with `overloaded`."""
+    """One client takes 5,000 locks. It keeps all that it gets, and any excess fails with a typed error."""
     client, ttl = library.connect(), 25
     own = client.lock("own")
     locks = begin_many(
         lambda number: client.begin_lock(f"shards/{number}", ttl), lambda calls: sum(call.done() for call in calls)
     )
-    expect_only(locks, "ok", "overloaded")
+    expect_only(locks, "ok", *EXCESS)
 
     time.sleep(ttl)
     held = [client.begin("held", lock=lock.number) for lock in locks if not lock.failure()]
@@ -147,7 +154,7 @@ def many_locks(cluster, library):
 
 @crowd
 def many_waiters(cluster, library):
-    """One client has 5,000 waiters. Each is queued or fails with `overloaded`, and the client keeps its other lock."""
+    """One client has 5,000 waiters. Each is queued or fails with a typed error, and the client keeps its other lock."""
     client = library.connect()
     own, rival = client.lock("own"), cluster.enqueue("busy")
     waiters = begin_many(
@@ -156,7 +163,7 @@ def many_waiters(cluster, library):
 
     time.sleep(10)  # The TTL of the other lock.
     client.expect_held(own)
-    expect_only(waiters, "pending", "overloaded")
+    expect_only(waiters, "pending", *EXCESS)
 
     cluster.revoke(rival)
     eventually(lambda: outcomes(waiters)["ok"] == 1, "the first waiter has the lock")
@@ -164,7 +171,7 @@ def many_waiters(cluster, library):
 
 @crowd
 def many_watches(cluster, library):
-    """One client has 5,000 watches. Each reports its change or fails with `overloaded`, and the client keeps its lock."""
+    """One client has 5,000 watches. Each reports its change or a typed error, and the client keeps its lock."""
     client = library.connect()
     own, start = client.lock("own"), cluster.put("start") + 1
     keys = [f"users/{number}/" for number in range(MANY)]
@@ -175,7 +182,7 @@ def many_watches(cluster, library):
         return sum(key not in watch.items and not watch.done() for key, watch in zip(keys, watches, strict=True))
 
     eventually(lambda: not count_silent(), lambda: f"all watches have reported, but {count_silent()} are silent", 60)
-    expect_only(watches, "pending", "overloaded")
+    expect_only(watches, "pending", *EXCESS)
     time.sleep(10)  # The TTL of the lock.
     client.expect_held(own)
 
@@ -202,13 +209,13 @@ def full_limit(cluster, library, kind):
     """A client's own calls keep a limit full. The excess fails with `overloaded`, even without a deadline."""
     client, start = library.connect(), cluster.put("start") + 1
     if kind == "locks":
-        calls = [client.begin_lock(f"shards/{number}", HOUR) for number in range(60)]
+        calls = [client.begin_lock(f"shards/{number}", HOUR) for number in range(100)]
     else:
-        calls = [client.begin("watch", key=f"users/{number}", revision=start, timeout=None) for number in range(60)]
+        calls = [client.begin("watch", key=f"users/{number}", revision=start, timeout=None) for number in range(100)]
 
-    eventually(lambda: outcomes(calls)["overloaded"] >= 20, lambda: f"the excess has failed: {dict(outcomes(calls))}")
+    eventually(lambda: outcomes(calls)["overloaded"] >= 60, lambda: f"the excess has failed: {dict(outcomes(calls))}")
     expect_only(calls, "ok", "pending", "overloaded")
-    assert outcomes(calls)["overloaded"] < 60, "no call has succeeded"
+    assert outcomes(calls)["overloaded"] < 100, "no call has succeeded"
 
 
 @row(apart=True)

@@ -106,7 +106,7 @@ def paused_holder(cluster, library):
 
 @row("deleted", "overwritten", quick=["deleted"])
 def broken_key(cluster, library, change):
-    """An operator deletes a holder's key, or moves it to another lease. The holder learns of the loss."""
+    """An operator deletes a holder's key, or moves it to another lease. The holder learns of it, and frees the lock."""
     name, client = f"locks/{library}", library.connect()
     lock = client.lock(name)
     if change == "deleted":
@@ -115,7 +115,8 @@ def broken_key(cluster, library, change):
         cluster.put(cluster.pairs(f"{name}/")[0]["key"], lease=cluster.enqueue())
 
     eventually(lambda: not client.do("held", lock=lock), "the holder knows of its loss")
-    assert client.begin("put", key="key", lock=lock).reason() == "lock_lost"
+    assert client.begin("unlock", lock=lock).reason() == "lock_lost", "the release has not reported the loss"
+    client.lock(name)
 
 
 @row(quick=True)
@@ -184,18 +185,26 @@ def restore(cluster, library):
     assert library.connect().begin_lock(name).value() > token
 
 
-@row(*FULL, "restore", flags=SMALL_INDEX, apart=True, lacks={"go": "lead"})
-def election_loop(cluster, library, trouble):
-    """A leader loses its term to a full disk or index, or to a restore. Its loop wins a new term afterwards."""
-    name = "x" * 3000
-    terms = library.connect().begin("lead", key=name, ttl=5)
+@row(*FULL, flags=SMALL_INDEX, apart=True, lacks={"go": "lead"})
+def election_loop_when_full(cluster, library, what):
+    """An election loop keeps campaigning while the disk or index is full, and wins once there is room."""
+    fill(cluster, what)
+    terms = library.connect().begin("lead", key="x" * 3000, ttl=10)
+    eventually(lambda: cluster.calls() > 10 or terms.done(), "the candidate has tried several times")
+    assert not terms.items, "the candidate has won while there was no room"
+
+    free(cluster, what)
     terms.wait_for_items(bool, "the candidate leads")
 
-    if trouble == "restore":
-        cluster.restore()
-    else:
-        fill(cluster, trouble)
-        cluster.revoke(cluster.pairs(f"{name}/")[0]["lease"])
-        eventually(lambda: cluster.calls("grpc_server_handled_total", "ResourceExhausted"), "a campaign is rejected")
-        free(cluster, trouble)
-    terms.wait_for_items(lambda tokens: tokens[-1] > tokens[0], "the candidate leads again")
+
+@row(lacks={"go": "lead"})
+def election_loop_after_restore(cluster, library):
+    """After a restore, an election loop ends and names the cause. It wins again with a new client, as the runbook says."""
+    before = library.connect().begin("lead", key=f"elections/{library}", ttl=10)
+    before.wait_for_items(bool, "the candidate leads")
+
+    yield cluster.restore
+    assert before.reason() == "wrong_cluster", f"the loop has ended with {before.failure()}"
+    after = library.connect().begin("lead", key=f"elections/{library}", ttl=10)
+    after.wait_for_items(bool, "the candidate leads again")
+    assert after.items[0] > before.items[-1], "the fencing token has not grown"

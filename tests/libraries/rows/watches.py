@@ -1,7 +1,6 @@
 """A watch misses nothing, and is never silently deaf."""
 
 import time
-from itertools import count
 
 from harness.table import row
 from harness.waiting import PATIENCE, eventually
@@ -31,15 +30,23 @@ def own_write(cluster, library):
     endpoints = sorted(cluster.endpoints, key=lambda endpoint: endpoint != cluster.endpoint(laggard))
     # A client may pick its member at random, so each one is another chance to go wrong.
     clients = [library.connect(endpoints) for _ in range(4)]
-
-    yield lambda: cluster.network.delay(laggard, 100)
-    for number, client in enumerate(clients):
-        prefix, later = f"{library}/{number}/", count()
+    for client in clients:
         client.do("get", key="key", level="eventual")
-        client.do("put", key=f"{prefix}own")
-        watch = client.watch(prefix, start=0)
-        eventually(lambda: watch.items or not cluster.put(f"{prefix}{next(later)}"), "the watch reports a change")  # noqa: B023
-        assert f"{prefix}own" not in watch.items, "the watch has reported a write that the client had seen"
+
+    yield lambda: cluster.inflict("cut_off", laggard)
+    watches = []
+    for number, client in enumerate(clients):
+        client.do("put", key=f"{library}/{number}/own")
+        watches.append(client.watch(f"{library}/{number}/", start=0))
+
+    yield cluster.network.heal
+
+    def have_reported():
+        cluster.put_all([f"{library}/{number}/later" for number in range(len(clients))])
+        return all(watch.items for watch in watches)
+
+    eventually(have_reported, "each watch has reported a change")
+    assert all(watch.items[0].endswith("later") for watch in watches), "a watch has reported its client's earlier write"
 
 
 @row(quick=True)

@@ -127,6 +127,9 @@ func reasonOf(err error) string {
 	if e, ok := errors.AsType[*quorate.Error](err); ok {
 		return e.Reason
 	}
+	if errors.Is(err, quorate.ErrLockLost) {
+		return "lock_lost"
+	}
 	return "untyped"
 }
 
