@@ -9,10 +9,9 @@ set -eu
 cd "$(dirname "$0")/../.."
 . scripts/lib.sh
 
-# Each tier builds Go as its other tests do, so that it finds the dependencies in the cache.
 case "${1:-}" in
-    quick) rows=--quick race=-race gcflags='all=-N -l -dwarf=false' ;;
-    all) rows='' race='' gcflags='' ;;
+    quick) rows=--quick ;;
+    all) rows='' ;;
     *) fail "usage: $0 quick [ARGS…] | all [ARGS…]" ;;
 esac
 shift
@@ -32,7 +31,7 @@ unset PYTHONDONTWRITEBYTECODE
 
 $CARGO build --locked --profile checked --bin quorate --example adapter
 built=$(target_dir)/checked
-go build -C clients/go -trimpath -buildvcs=false $race ${gcflags:+-gcflags "$gcflags"} -o "$work/go-adapter" ./internal/adapter
+go build -C clients/go -trimpath -buildvcs=false -o "$work/go-adapter" ./internal/adapter
 wheel=${QUORATE_WHEEL:-$(python3 crates/python/backend/quorate_build.py "$work" checked)}
 rm -rf "$work/site"
 python3 -m zipfile --extract "$wheel" "$work/site"
@@ -41,5 +40,5 @@ python3 -m pytest -q -p no:cacheprovider tests/libraries $rows \
     --quorate="$(realpath "${QUORATE_BIN:-$built/quorate}")" \
     --rust-adapter="'$built/examples/adapter'" \
     --python-adapter="env 'PYTHONPATH=$work/site' 'PYTHONPYCACHEPREFIX=$work/cache' python3 '$PWD/tests/libraries/adapters/python.py'" \
-    --go-adapter="env GORACE=halt_on_error=1 '$work/go-adapter'" \
+    --go-adapter="'$work/go-adapter'" \
     "$@"

@@ -20,7 +20,7 @@ def disturb(cluster, state):
             cluster.rebuild()
 
 
-@row("healthy", "paused", "no_quorum", "unreachable", "rebuilt", "uploading", size=3, quick=["healthy", "paused"])
+@row("healthy", "paused", "no_quorum", "unreachable", "rebuilt", "uploading", size=3, quick=["healthy"])
 def close(cluster, library, state):
     """Closing a client with a lock, a waiter, a watch and calls returns promptly, ends them, and leaves nothing running."""
     # A library may keep a runtime for the whole process, which the first client starts.

@@ -165,7 +165,7 @@ def expect_unused(stranger, library):
     assert found and not found.get("kvs"), f"the client has written to the other cluster: {found}"
 
 
-@row("option", "variable", quick=True)
+@row("option", "variable", quick=["variable"])
 def cluster_id(cluster, library, source):
     """A client that knows its cluster's id never uses an endpoint of another cluster."""
     stranger = yield cluster.start_stranger

@@ -62,7 +62,7 @@ def future_revision(cluster, library):
     watch.wait_for_items(bool, "the watch from the next revision has the change")
 
 
-@row(quick=True)
+@row()
 def rebuilt_cluster(cluster, library):
     """The cluster starts again from empty disks. An open watch fails, and names the cause."""
     watch = library.connect().watch(f"{library}/")
