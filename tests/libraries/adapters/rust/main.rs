@@ -4,9 +4,9 @@ mod keys;
 mod locks;
 mod watches;
 
-use std::{cell::RefCell, collections::HashMap, env, io, rc::Rc, time::Duration};
+use std::{cell::RefCell, collections::HashMap, io, rc::Rc, time::Duration};
 
-use quorate::{Client, ClientBuilder, Credentials, Error, LockGuard, TlsFiles};
+use quorate::{Client, ClientBuilder, Error, LockGuard};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::{
@@ -81,15 +81,11 @@ async fn run(session: &Session, request: &Request) -> Option<Outcome> {
 
 /// Builds a client from the environment and the options of `connect`.
 fn build_client(request: &Request) -> Result<Client, Error> {
-    let variable = |name: &str| env::var(format!("QUORATE_{name}")).ok();
-    let file = |name: &str| variable(name).unwrap_or_default().into();
-    let tls =
-        TlsFiles { ca: file("CLIENT_TLS_CA"), cert: file("CLIENT_TLS_CERT"), key: file("CLIENT_TLS_KEY") };
-    let login = variable("USER").zip(variable("PASSWORD"));
-    let credentials = login.map(|(user, password)| Credentials::password(user, password));
-
-    let _ = &request.cluster_id;
-    ClientBuilder::new(variable("ENDPOINTS")).tls(tls.if_any()).credentials(credentials).build()
+    let builder = ClientBuilder::from_env()?;
+    match &request.cluster_id {
+        Some(id) => builder.cluster_id(id.parse::<u64>().expect("a cluster id")).build(),
+        None => builder.build(),
+    }
 }
 
 fn respond(request: &Request, outcome: Outcome) {
