@@ -50,6 +50,9 @@ use crate::pb::{convert::error::ANSWER_FROM, metadata::check_options};
 /// How many closed connections a call replaces without counting that as a retry.
 const CLOSED_CONNECTIONS_MAX: u32 = 8;
 
+/// The largest write that is sent again through a new connection because it is slow.
+const REDIAL_BYTES_MAX: usize = 16 << 10;
+
 impl Client {
     /// Prepares a call that starts now.
     ///
@@ -139,7 +142,9 @@ impl Client {
             // likely to work.
             let is_likely = |other: &&Endpoint| other.is_configured() || other.state.is_proven();
             let others = self.view().untried(plan.route, &attempts.tried).filter(is_likely).count();
-            let time = retry::attempt_time(plan.kind, plan.remaining(), others);
+            let has_second_way =
+                others == 0 && attempts.failure.is_none() && self.may_redial(plan, rpc, endpoint);
+            let time = retry::attempt_time(plan.kind, plan.remaining(), others + usize::from(has_second_way));
             let to = Transport { is_hedge, ..self.transport(&connection, began + time, token.as_ref()) };
 
             let id = race.begin(&connection);
@@ -194,6 +199,16 @@ impl Client {
             }
             self.prepare_retry(plan, &mut attempts, failure, Duration::ZERO).await?;
         }
+    }
+
+    /// Whether a write should leave time for a new connection to `endpoint`, which a balancer may lead to another member. A
+    /// leader that is cut off keeps a write until its deadline. A large write needs all its time for the upload.
+    fn may_redial(&self, plan: &Plan, rpc: &dyn Rpc, endpoint: &str) -> bool {
+        let may_be_balancer = || {
+            let mut view = self.view();
+            view.endpoint(endpoint).may_be_balancer() && view.listed().count() > 2
+        };
+        plan.kind == Kind::IdempotentWrite && may_be_balancer() && rpc.request_bytes() <= REDIAL_BYTES_MAX
     }
 
     /// Records an attempt that has failed after it has `waited` this long. Returns the failure to report.
