@@ -14,6 +14,7 @@ use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout_at},
 };
+use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::retry::Kind;
@@ -56,10 +57,21 @@ pub trait SessionOwner: LeaseApi + Sized + Send + Sync + 'static {
     fn upgrader(&self) -> impl Fn() -> Option<Self> + Send + 'static;
 }
 
-/// An owner's current session. It is locked while one is being opened, so that concurrent writes open only one.
+/// An owner's current session.
 #[derive(Default)]
-#[expect(clippy::disallowed_types, reason = "each write runs in a task")]
-pub struct Sessions(tokio::sync::Mutex<Option<Arc<Session>>>);
+pub struct Sessions {
+    /// Locked while a session is being opened, so that concurrent writes open only one.
+    #[expect(clippy::disallowed_types, reason = "each write runs in a task")]
+    current: tokio::sync::Mutex<Option<Arc<Session>>>,
+    /// Ends the keep-alives when the owner is dropped.
+    dropped: CancellationToken,
+}
+
+impl Drop for Sessions {
+    fn drop(&mut self) {
+        self.dropped.cancel();
+    }
+}
 
 struct Session {
     id: LeaseId,
@@ -193,14 +205,16 @@ impl Sessions {
     }
 
     async fn current<O: SessionOwner>(&self, owner: &O, deadline: Instant) -> Result<Arc<Session>, Error> {
-        let current = timeout_at(deadline, self.0.lock()).await;
+        let current = timeout_at(deadline, self.current.lock()).await;
         let mut current = current.map_err(|_| Error::deadline("a session"))?;
         if let Some(session) = current.as_ref().filter(|session| session.is_usable()) {
             return Ok(session.clone());
         }
 
         let session = Session::new(owner.open_session(deadline).await?);
-        tokio::spawn(keep_alive(owner.upgrader(), session.clone()));
+        tokio::spawn(
+            self.dropped.clone().run_until_cancelled_owned(keep_alive(owner.upgrader(), session.clone())),
+        );
         *current = Some(session.clone());
         Ok(session)
     }
@@ -259,7 +273,7 @@ impl Client {
     /// The same as for a write. On failure, the session expires within a minute.
     pub fn close_session(&self) -> BoxFuture<'_, Result<(), Error>> {
         self.in_task(move |client| async move {
-            let session = client.inner.sessions.0.lock().await.take();
+            let session = client.inner.sessions.current.lock().await.take();
             let Some(session) = session.filter(|session| session.is_usable()) else { return Ok(()) };
 
             session.end();
