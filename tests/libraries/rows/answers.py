@@ -60,7 +60,7 @@ def levels(cluster, library):
         assert got in allowed, f"at {level}, the library says {got}, and the commands say {evidence}"
 
 
-@row(size=3, lacks={"go": "route"})
+@row(size=3)
 def routes(cluster, library):
     """A read with a route is served by such a member, and its evidence has the commands' spelling."""
     cluster.put("key")

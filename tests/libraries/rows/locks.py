@@ -185,7 +185,7 @@ def restore(cluster, library):
     assert library.connect().begin_lock(name).value() > token
 
 
-@row(*FULL, flags=SMALL_INDEX, apart=True, lacks={"go": "lead"})
+@row(*FULL, flags=SMALL_INDEX, apart=True)
 def election_loop_when_full(cluster, library, what):
     """An election loop keeps campaigning while the disk or index is full, and wins once there is room."""
     fill(cluster, what)
@@ -197,7 +197,7 @@ def election_loop_when_full(cluster, library, what):
     terms.wait_for_items(bool, "the candidate leads")
 
 
-@row(lacks={"go": "lead"})
+@row()
 def election_loop_after_restore(cluster, library):
     """After a restore, an election loop ends and names the cause. It wins again with a new client, as the runbook says."""
     before = library.connect().begin("lead", key=f"elections/{library}", ttl=10)

@@ -73,7 +73,7 @@ def rebuilt_cluster(cluster, library):
     assert watch.reason(PATIENCE) == "wrong_cluster", f"the watch has ended with {watch.failure()}"
 
 
-@row(size=3, lacks={"go": "mirror"})
+@row(size=3)
 def lost_quorum(cluster, library):
     """A program that follows keys can tell when the cluster has lost its quorum, and when it is back."""
     contact = library.connect().begin("mirror", key=f"{library}/")

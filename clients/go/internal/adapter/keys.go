@@ -25,11 +25,16 @@ func (s *session) put(ctx context.Context, r request) (any, error) {
 }
 
 func (s *session) get(ctx context.Context, r request) (any, error) {
+	options := readOptions(r)
 	if r.Route != "" {
-		return nil, unsupported("route")
+		route, err := quorate.ParseRoute(r.Route)
+		if err != nil {
+			return nil, err
+		}
+		options = append(options, quorate.WithRoute(route))
 	}
 
-	got, err := s.client.Get(ctx, r.Key, readOptions(r)...)
+	got, err := s.client.Get(ctx, r.Key, options...)
 	if err != nil {
 		return nil, err
 	}

@@ -51,3 +51,12 @@ func (s *session) work(_ context.Context, r request) (any, error) {
 		time.Sleep(step)
 	}
 }
+
+func (s *session) lead(_ context.Context, r request) (any, error) {
+	serve := func(ctx context.Context, term *quorate.Leadership) error {
+		r.send("item", term.Token())
+		<-ctx.Done()
+		return nil
+	}
+	return nil, s.client.Elect(context.Background(), r.Key, "", serve, quorate.WithLockTTL(seconds(r.TTL)))
+}

@@ -49,7 +49,9 @@ var commands = map[string]func(*session, context.Context, request) (any, error){
 	"unlock": (*session).unlock,
 	"held":   (*session).held,
 	"work":   (*session).work,
+	"lead":   (*session).lead,
 	"watch":  (*session).watch,
+	"mirror": (*session).mirror,
 }
 
 // unsupported is the error for a command or an argument that the module has no call for.

@@ -23,3 +23,23 @@ func (s *session) watch(ctx context.Context, r request) (any, error) {
 	}
 	return nil, nil
 }
+
+func (s *session) mirror(ctx context.Context, r request) (any, error) {
+	mirror, err := s.client.Mirror(ctx, r.Key)
+	if err != nil {
+		return nil, err
+	}
+	defer mirror.Close()
+
+	var reported any
+	for _, err := range mirror.Changes(context.Background()) {
+		if err != nil {
+			return nil, err
+		}
+		if isInContact := mirror.IsInContact(); isInContact != reported {
+			r.send("item", isInContact)
+			reported = isInContact
+		}
+	}
+	return nil, nil
+}
