@@ -12,6 +12,10 @@ import quorate
 STEP_SECONDS = 0.05
 
 
+class Unsupported(Exception):
+    """The package lacks the argument that this exception names."""
+
+
 @dataclass
 class Request:
     """A command, with the arguments of all commands. Times are in seconds."""
@@ -29,6 +33,19 @@ class Request:
     revision: int = 0
     gets: list[str] = field(default_factory=list)
     puts: list[str] = field(default_factory=list)
+    lease: int = 0
+    request_id: str | None = None
+    end: str | None = None
+    limit: int = 0
+    descending: bool = False
+    keys_only: bool = False
+    shared: bool = False
+    permits: int | None = None
+    previous: bool = False
+
+    @property
+    def keys(self):
+        return quorate.Interval(self.key, self.end) if self.end else quorate.Prefix(self.key)
 
     def respond(self, **fields):
         print(json.dumps({"id": self.id, **fields}), flush=True)
@@ -58,8 +75,11 @@ class Commands:
     # Keys
 
     async def put(self, request):
+        if request.request_id:
+            raise Unsupported("request_id")
+
         guards = [self.locks[request.lock].guard] if request.lock else []
-        options = {"ttl": request.ttl, "guards": guards, "timeout": request.timeout}
+        options = {"ttl": request.ttl, "lease": request.lease, "guards": guards, "timeout": request.timeout}
         return (await self.client.put(request.key, b"x" * request.size, **options)).header.revision
 
     async def get(self, request):
@@ -73,19 +93,49 @@ class Commands:
             "evidence": {"level": evidence.level_served, "mechanism": evidence.mechanism, "role": evidence.role},
         }
 
-    async def list(self, request):
-        answer = await self.client.range(quorate.Prefix(request.key), timeout=request.timeout)
-        return [pair.key.decode() for pair in answer.kvs]
-
     async def txn(self, request):
-        operations = [*map(quorate.Get, request.gets), *(quorate.Put(key, "x") for key in request.puts)]
+        if request.ttl:
+            raise Unsupported("ttl")
+
+        operations = [*map(quorate.Get, request.gets), *(quorate.Put(key, "x", request.lease) for key in request.puts)]
         answer = await self.client.txn(then=operations, timeout=request.timeout)
         return [len(result.kvs[0].value) if result.kvs else None for result in answer.results[: len(request.gets)]]
+
+    async def increment(self, request):
+        return (await self.client.update(request.key, lambda old: str(int(old) + 1), timeout=request.timeout)).text
+
+    # Ranges
+
+    async def list(self, request):
+        options = {"limit": request.limit, "descending": request.descending, "keys_only": request.keys_only}
+        answer = await self.client.range(request.keys, timeout=request.timeout, **options)
+        return [(pair.key.decode(), pair.text) for pair in answer.kvs]
+
+    async def stream(self, request):
+        pairs = await self.client.scan(request.keys, timeout=request.timeout)
+        return [(pair.key.decode(), pair.text) async for pair in pairs]
+
+    async def count(self, request):
+        return (await self.client.range(request.keys, limit=1, timeout=request.timeout)).count
+
+    async def delete(self, request):
+        return (await self.client.delete(request.keys, timeout=request.timeout)).deleted
+
+    # Leases
+
+    async def lease(self, request):
+        lease = await self.client.lease(request.ttl).acquire()
+        request.respond(item=lease.id)
+        await lease.ended()
+
+    async def register(self, request):
+        await self.client.register(request.key, "x", ttl=request.ttl)
 
     # Locks and elections
 
     async def lock(self, request):
-        self.locks[request.id] = await self.client.lock(request.key, ttl=request.ttl, wait=request.timeout).acquire()
+        options = {"ttl": request.ttl, "wait": request.timeout, "shared": request.shared, "permits": request.permits}
+        self.locks[request.id] = await self.client.lock(request.key, **options).acquire()
         return self.locks[request.id].token
 
     async def unlock(self, request):
@@ -113,13 +163,18 @@ class Commands:
 
         await self.client.lead(request.key, serve, ttl=request.ttl)
 
+    async def observe(self, request):
+        async for leader in await self.client.observe(request.key):
+            request.respond(item=(leader.kv.create_revision, leader.text) if leader else None)
+
     # Watches
 
     async def watch(self, request):
-        events = await self.client.watch(quorate.Prefix(request.key), from_revision=request.revision)
+        events = await self.client.watch(request.keys, from_revision=request.revision, prev_kv=request.previous)
         request.respond(item="started")
         async for event in events:
-            request.respond(item=event.kv.key.decode())
+            key = event.kv.key.decode()
+            request.respond(item=(key, event.prev_kv.text) if event.prev_kv else key)
 
     async def mirror(self, request):
         mirror, reported = await self.client.mirror(request.key), None
@@ -128,12 +183,18 @@ class Commands:
                 request.respond(item=(reported := is_in_contact))
             await asyncio.sleep(STEP_SECONDS)
 
+    async def snapshots(self, request):
+        async for snapshot in await self.client.mirror(request.key):
+            request.respond(item=[(key.decode(), value.decode()) for key, value in snapshot.items()])
+
 
 async def run(commands, request):
     if not hasattr(Commands, request.command):
         return request.fail("unsupported", request.command)
     try:
         request.respond(result=await getattr(commands, request.command)(request))
+    except Unsupported as argument:
+        request.fail("unsupported", str(argument))
     except quorate.Error as error:
         request.fail(error.reason, str(error), isinstance(error, quorate.UnknownOutcome))
 

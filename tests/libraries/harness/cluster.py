@@ -235,6 +235,20 @@ class Cluster(HostsCluster):
         assert done.returncode == 0, done.stderr
         self.start_all()
 
+    def copy_disks(self):
+        """Restarts all members, and keeps a copy of their data for `roll_back`."""
+        self.inflict("killed", *self.ids)
+        for member in self.ids:
+            shutil.copytree(f"data{member}", f"copy{member}")
+        self.start_all()
+
+    def roll_back(self):
+        """Restarts all members from the copy of their data, so that the cluster keeps its id and loses revisions."""
+        self.wipe()
+        for member in self.ids:
+            os.rename(f"copy{member}", f"data{member}")
+        self.start_all()
+
     def resize_disk(self, free_mib):
         size = shutil.disk_usage(".").used + (free_mib << 20)
         subprocess.run(["mount", "-o", f"remount,size={size}", Path.cwd()], check=True)

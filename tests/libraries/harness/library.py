@@ -119,18 +119,18 @@ class Client:
         """Returns the result of a command, or raises its error."""
         return self.begin(command, **arguments).value()
 
-    def begin_lock(self, name, ttl=10, timeout=None):
+    def begin_lock(self, name, ttl=10, timeout=None, **mode):
         """Waits in the background, by default without a limit. The call's number names the lock in later commands."""
-        return self.begin("lock", key=name, ttl=ttl, timeout=timeout)
+        return self.begin("lock", key=name, ttl=ttl, timeout=timeout, **mode)
 
     def lock(self, name, ttl=10):
         call = self.begin_lock(name, ttl, PATIENCE)
         call.value()
         return call.number
 
-    def watch(self, prefix, start=None):
+    def watch(self, prefix, start=None, previous=None):
         """Returns a watch that has reached its documented start. Its further items are the keys of its events."""
-        call = self.begin("watch", key=prefix, revision=start)
+        call = self.begin("watch", key=prefix, revision=start, previous=previous)
         call.wait_for_items(bool, "the watch has started")
         assert call.items.pop(0) == "started"
         return call

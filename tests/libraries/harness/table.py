@@ -52,6 +52,10 @@ def row(*variants, quick=False, **settings):
     return add
 
 
+def meet():
+    """A scenario yields this function only to wait for the other libraries."""
+
+
 def _play_variant(scenario, words, cluster, library):
     if steps := scenario(cluster, library, *words):
         yield from steps

@@ -1,3 +1,3 @@
 """The promises that all libraries keep, with one module per subject. Importing a module adds its rows to the table."""
 
-from . import answers, closing, failover, load, locks, settings, watches  # noqa: F401
+from . import answers, closing, failover, leases, load, locks, ranges, settings, sharing, watches  # noqa: F401

@@ -1,6 +1,7 @@
 """What a response says, and how it spells that."""
 
 import json
+from pathlib import Path
 
 from harness.table import row
 from harness.waiting import eventually
@@ -21,16 +22,6 @@ def cut_transaction(cluster, library, kind):
         assert failure.maybe_applied or not cluster.count(f"{library}/"), f"the error hides the write: {failure}"
     else:
         assert txn.value() == [400_000] * len(keys) + [None], f"the values have the sizes {txn.value()}"
-
-
-@row(flags=["--range-pairs-max=100"], quick=True)
-def long_listing(cluster, library):
-    """A prefix has more keys than one response can carry. A listing without a limit has all of them."""
-    keys = [f"users/{number:03}" for number in range(250)]
-    yield lambda: cluster.put_all(keys)
-
-    listed = library.connect().do("list", key="users/")
-    assert listed == keys, f"the listing has {len(listed)} of {len(keys)} keys"
 
 
 def evidence_of_commands(cluster, *options):
@@ -113,3 +104,22 @@ def without_quorum(cluster, library):
 
     eventually(names_cause, "a read fails with no_leader, no_quorum or not_ready")
     assert client.do("get", key="key", level="eventual")["evidence"]["level"] == "eventual"
+
+
+@row(flags=["--log-level=quorate=debug"], quick=True, lacks={"python": "request_id"})
+def request_id(cluster, library):
+    """The id that a caller gives to a request is in the member's log."""
+    library.connect().do("put", key="key", request_id=f"order-of-{library}")
+    eventually(lambda: f"order-of-{library}" in Path("member1.log").read_text(), "the log has the request's id")
+
+
+@row(size=3, lacks={"python": "status"})
+def status(cluster, library):
+    """While a member is down, a program gets the reports of the others, which name the leader."""
+    client = library.connect()
+    yield lambda: cluster.inflict("killed", cluster.follower())
+
+    def has_reports():
+        return client.do("status") == {str(member): cluster.leader() for member in cluster.healthy()}
+
+    eventually(has_reports, lambda: f"the live members name the leader, instead of {client.do('status')}")

@@ -97,3 +97,89 @@ def quiet_key(cluster, library):
     yield lambda: (cluster.ask("kv/compaction", revision=revision), cluster.restart_in_turn())
     cluster.put(f"{library}/key")
     watch.wait_for_items(bool, "the watch has the change")
+
+
+@row(quick=True)
+def previous_values(cluster, library):
+    """On request, the event of an overwrite or a deletion has the previous value. Other watches get none."""
+    key, client = f"{library}/key", library.connect()
+    plain, detailed = client.watch(f"{library}/"), client.watch(f"{library}/", previous=True)
+    cluster.put(key, "first")
+    cluster.put(key, "second")
+    cluster.delete(key)
+
+    for watch, expected in (plain, [key] * 3), (detailed, [key, [key, "first"], [key, "second"]]):
+        watch.wait_for_items(lambda events: len(events) >= 3, "the watch has all changes")
+        assert watch.items == expected, f"the watch has reported {watch.items}"
+
+
+@row(quick=True)
+def observer(cluster, library):
+    """An observer reports each leader with its token and value, a new value, and an election without a leader."""
+    name = f"elections/{library}"
+    leases = [cluster.enqueue(name) for _ in range(2)]
+    first, second = (int(pair["create_revision"]) for pair in cluster.pairs(f"{name}/"))
+    leaders = library.connect().begin("observe", key=name)
+
+    def expect(leader):
+        leaders.wait_for_items(lambda seen: seen[-1:] == [leader], f"the observer reports {leader}")
+
+    expect([first, "x"])
+    cluster.put(f"{name}/{leases[0]:x}", "moved", leases[0])
+    expect([first, "moved"])
+    cluster.revoke(leases[0])
+    expect([second, "x"])
+    cluster.revoke(leases[1])
+    expect(None)
+
+
+def expect_copy(mirror, *keys):
+    pairs = [[key, "x"] for key in keys]
+    mirror.wait_for_items(lambda copies: copies[-1:] == [pairs], f"the mirror has exactly {keys}")
+
+
+@row()
+def compacted_mirror(cluster, library):
+    """A mirror misses changes, which are then compacted. It reads its keys again, and follows later changes."""
+    old, new, later = (f"{library}/{number}" for number in range(3))
+    cluster.put(old)
+    client = library.connect()
+    mirror = client.begin("snapshots", key=f"{library}/")
+    expect_copy(mirror, old)
+
+    client.pause()
+    yield lambda: (cluster.inflict("killed", *cluster.ids), cluster.start_all())
+    cluster.delete(old)
+    cluster.put(new)
+    yield cluster.compact
+    client.resume()
+
+    expect_copy(mirror, new)
+    cluster.put(later)
+    expect_copy(mirror, new, later)
+
+
+@row()
+def rolled_back_cluster(cluster, library):
+    """The members return to an older copy of their disks. A mirror and a waiter read their keys again, and continue."""
+    name, client = f"locks/{library}", library.connect()
+    rivals = [cluster.enqueue(name) for _ in range(2)]
+    waiter = client.begin_lock(name, ttl=300)
+    eventually(lambda: cluster.count(f"{name}/") == 3, "the waiter is in the queue")
+
+    yield cluster.copy_disks
+    yield lambda: [cluster.put("other") for _ in range(50)]
+    cluster.revoke(rivals[1])
+    cluster.put(f"{library}/lost")
+    mirror = client.begin("snapshots", key=f"{library}/")
+    expect_copy(mirror, f"{library}/lost")
+    # Nothing shows when the waiter has begun to watch its new predecessor.
+    time.sleep(2)
+
+    yield cluster.roll_back
+    cluster.put(f"{library}/new")
+    expect_copy(mirror, f"{library}/new")
+
+    for rival in rivals:
+        cluster.revoke(rival)
+    waiter.value()

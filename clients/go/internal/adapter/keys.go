@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,6 +16,9 @@ func (s *session) put(ctx context.Context, r request) (any, error) {
 	}
 	if r.TTL != 0 {
 		options = append(options, quorate.WithTTL(seconds(r.TTL)))
+	}
+	if r.Lease != 0 {
+		options = append(options, quorate.WithLease(r.Lease))
 	}
 
 	put, err := s.client.Put(ctx, r.Key, strings.Repeat("x", r.Size), options...)
@@ -59,26 +63,20 @@ func readOptions(r request) (options []quorate.ReadOption) {
 	return options
 }
 
-func (s *session) list(ctx context.Context, r request) (any, error) {
-	listing, err := s.client.List(ctx, r.Key)
-	if err != nil {
-		return nil, err
-	}
-
-	keys := []string{}
-	for _, pair := range listing.KVs {
-		keys = append(keys, pair.Key)
-	}
-	return keys, nil
-}
-
 func (s *session) txn(ctx context.Context, r request) (any, error) {
 	var ops []quorate.Op
 	for _, key := range r.Gets {
 		ops = append(ops, quorate.OpGet(key))
 	}
 	for _, key := range r.Puts {
-		ops = append(ops, quorate.OpPut(key, "x"))
+		put := quorate.OpPut(key, "x")
+		if r.TTL != 0 {
+			put = put.WithTTL(seconds(r.TTL))
+		}
+		if r.Lease != 0 {
+			put = put.WithLease(r.Lease)
+		}
+		ops = append(ops, put)
 	}
 
 	done, err := s.client.Txn(ctx, quorate.Txn{Then: ops})
@@ -91,6 +89,17 @@ func (s *session) txn(ctx context.Context, r request) (any, error) {
 		sizes = append(sizes, sizeOf(result.Value, result.Found))
 	}
 	return sizes, nil
+}
+
+func (s *session) increment(ctx context.Context, r request) (any, error) {
+	done, err := s.client.Update(ctx, r.Key, func(old quorate.KeyValue, _ bool) (string, error) {
+		number, err := strconv.Atoi(old.Value)
+		return strconv.Itoa(number + 1), err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return done.Value, nil
 }
 
 // sizeOf returns nil for a missing key.

@@ -15,7 +15,15 @@ func (s *session) lockOf(r request) *quorate.Lock {
 }
 
 func (s *session) lock(ctx context.Context, r request) (any, error) {
-	lock, err := s.client.Lock(ctx, r.Key, quorate.WithLockTTL(seconds(r.TTL)))
+	options := []quorate.LockOption{quorate.WithLockTTL(seconds(r.TTL))}
+	if r.Shared {
+		options = append(options, quorate.WithShared())
+	}
+	if r.Permits != 0 {
+		options = append(options, quorate.WithPermits(r.Permits))
+	}
+
+	lock, err := s.client.Lock(ctx, r.Key, options...)
 	if err != nil {
 		return nil, err
 	}
@@ -59,4 +67,19 @@ func (s *session) lead(_ context.Context, r request) (any, error) {
 		return nil
 	}
 	return nil, s.client.Elect(context.Background(), r.Key, "", serve, quorate.WithLockTTL(seconds(r.TTL)))
+}
+
+func (s *session) observe(_ context.Context, r request) (any, error) {
+	for leader, err := range s.client.Observe(context.Background(), r.Key) {
+		if err != nil {
+			return nil, err
+		}
+
+		if leader == (quorate.Leader{}) {
+			r.send("item", nil)
+		} else {
+			r.send("item", []any{leader.Token, leader.Value})
+		}
+	}
+	return nil, nil
 }

@@ -17,19 +17,28 @@ import (
 
 // A request is a command, with the arguments of all commands. Times are in seconds.
 type request struct {
-	ID        int
-	Command   string
-	Timeout   float64
-	ClusterID uint64 `json:"cluster_id,string"`
-	Key       string
-	Size      int
-	TTL       float64
-	Lock      int
-	Level     quorate.Level
-	Route     string
-	Revision  *int64
-	Gets      []string
-	Puts      []string
+	ID         int
+	Command    string
+	Timeout    float64
+	ClusterID  uint64 `json:"cluster_id,string"`
+	Key        string
+	Size       int
+	TTL        float64
+	Lock       int
+	Level      quorate.Level
+	Route      string
+	Revision   *int64
+	Gets       []string
+	Puts       []string
+	Lease      uint64
+	RequestID  string `json:"request_id"`
+	End        string
+	Limit      int
+	Descending bool
+	KeysOnly   bool `json:"keys_only"`
+	Shared     bool
+	Permits    int
+	Previous   bool
 }
 
 // A session is a client, and what it holds.
@@ -40,21 +49,30 @@ type session struct {
 
 // commands has the commands that need a client. Each gets a context with the request's timeout.
 var commands = map[string]func(*session, context.Context, request) (any, error){
-	"close":  (*session).close,
-	"put":    (*session).put,
-	"get":    (*session).get,
-	"list":   (*session).list,
-	"txn":    (*session).txn,
-	"lock":   (*session).lock,
-	"unlock": (*session).unlock,
-	"held":   (*session).held,
-	"work":   (*session).work,
-	"lead":   (*session).lead,
-	"watch":  (*session).watch,
-	"mirror": (*session).mirror,
+	"close":     (*session).close,
+	"status":    (*session).status,
+	"put":       (*session).put,
+	"get":       (*session).get,
+	"txn":       (*session).txn,
+	"increment": (*session).increment,
+	"list":      (*session).list,
+	"stream":    (*session).stream,
+	"count":     (*session).count,
+	"delete":    (*session).delete,
+	"lease":     (*session).lease,
+	"register":  (*session).register,
+	"lock":      (*session).lock,
+	"unlock":    (*session).unlock,
+	"held":      (*session).held,
+	"work":      (*session).work,
+	"lead":      (*session).lead,
+	"observe":   (*session).observe,
+	"watch":     (*session).watch,
+	"mirror":    (*session).mirror,
+	"snapshots": (*session).snapshots,
 }
 
-// unsupported is the error for a command or an argument that the module has no call for.
+// unsupported is the error for a command that the module has no call for.
 type unsupported string
 
 func (u unsupported) Error() string { return string(u) }
@@ -92,7 +110,7 @@ func (s *session) run(r request) {
 		return
 	}
 
-	ctx := context.Background()
+	ctx := quorate.WithRequestID(context.Background(), r.RequestID)
 	if r.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, seconds(r.Timeout))
@@ -103,6 +121,21 @@ func (s *session) run(r request) {
 
 func (s *session) close(context.Context, request) (any, error) {
 	return nil, s.client.Close()
+}
+
+func (s *session) status(ctx context.Context, _ request) (any, error) {
+	members, err := s.client.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	leaders := map[uint64]uint64{}
+	for _, member := range members {
+		if member.Err == nil {
+			leaders[member.ID] = member.LeaderID
+		}
+	}
+	return leaders, nil
 }
 
 func (r request) respond(result any, err error) {

@@ -1,27 +1,20 @@
-//! The commands that read and write keys.
+//! The commands that read and write single keys.
 
 use std::time::Duration;
 
-use quorate::{KeyRange, KeyValue, Level, Op, OpResult};
+use quorate::{Bytes, KeyRange, KeyValue, Level, Op, OpResult, Put};
 use serde_json::{Value, json};
 
 use crate::{Outcome, Request, Session};
 
-/// Gives a call the timeout of its command, if that has one.
-macro_rules! timed {
-    ($call:expr, $request:expr) => {
-        match $request.timeout() {
-            Some(timeout) => $call.timeout(timeout),
-            None => $call,
-        }
-    };
-}
-
 pub async fn put(session: &Session, request: &Request) -> Outcome {
     let value = vec![b'x'; request.size.unwrap_or(1)];
-    let mut put = timed!(session.client.put(request.key.clone(), value), request);
+    let mut put = timed!(session.client.put(request.key.clone(), value), request).lease(request.lease);
     if let Some(lock) = request.lock {
         put = put.guarded(&session.locks.borrow()[&lock]);
+    }
+    if let Some(id) = &request.request_id {
+        put = put.request_id(id.clone());
     }
 
     let answer = match request.ttl() {
@@ -57,14 +50,11 @@ pub async fn get(session: &Session, request: &Request) -> Outcome {
     }))
 }
 
-pub async fn list(session: &Session, request: &Request) -> Outcome {
-    let answer = timed!(session.client.range(KeyRange::prefix(request.key.clone())), request).await?;
-    answer.result.kvs.iter().map(KeyValue::key_text).collect()
-}
-
 pub async fn txn(session: &Session, request: &Request) -> Outcome {
     let gets = request.gets.iter().map(|key| Op::get(KeyRange::key(key.clone())));
-    let puts = request.puts.iter().map(|key| Op::put(key.clone(), "x"));
+    let puts = request.puts.iter().map(|key| {
+        Op::Put(Put { key: key.clone().into(), value: "x".into(), lease: request.lease, prev_kv: false })
+    });
     let txn = gets.chain(puts).fold(session.client.txn(), |txn, op| txn.then(op));
 
     let answer = timed!(txn, request).await?;
@@ -73,6 +63,16 @@ pub async fn txn(session: &Session, request: &Request) -> Outcome {
         _ => None,
     });
     Ok(sizes.collect())
+}
+
+pub async fn increment(session: &Session, request: &Request) -> Outcome {
+    let add_one = |old: Option<Bytes>| {
+        let number = old.and_then(|old| str::from_utf8(&old).ok()?.parse::<u64>().ok());
+        (number.expect("the key has a number") + 1).to_string()
+    };
+
+    let answer = timed!(session.client.update(request.key.clone(), add_one), request).await?;
+    Ok(String::from_utf8_lossy(&answer.result).into_owned().into())
 }
 
 fn size(pair: &KeyValue) -> usize {

@@ -5,8 +5,9 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use quorate::LockGuard;
-use serde_json::Value;
+use futures::StreamExt;
+use quorate::{LockGuard, LockMode, recipes::Recipes};
+use serde_json::{Value, json};
 
 use crate::{Outcome, Request, Session};
 
@@ -16,6 +17,12 @@ pub async fn lock(session: &Session, request: &Request) -> Outcome {
     let mut call = session.client.lock(request.key.clone()).ttl(request.ttl().expect("a lock has a TTL"));
     if let Some(timeout) = request.timeout() {
         call = call.wait(timeout);
+    }
+    if request.shared {
+        call = call.mode(LockMode::Shared);
+    }
+    if let Some(permits) = request.permits {
+        call = call.mode(LockMode::Permits(permits));
     }
 
     let lock = call.await?;
@@ -57,4 +64,16 @@ pub async fn lead(session: &Session, request: &Request) -> Outcome {
             pending().await
         })
         .await
+}
+
+pub async fn observe(session: &Session, request: &Request) -> Outcome {
+    let mut changes = session.client.observe(request.key.clone(), 0).await?;
+
+    while let Some(change) = changes.next().await {
+        match change?.leader {
+            Some(leader) => request.emit(json!([leader.create_revision, leader.text()?])),
+            None => request.emit(Value::Null),
+        }
+    }
+    Ok(Value::Null)
 }

@@ -1,12 +1,24 @@
 //! Lets the libraries' suite drive the Rust client. `tests/libraries/README.md` describes the protocol.
 
+/// Gives a call the timeout of its command, if that has one.
+macro_rules! timed {
+    ($call:expr, $request:expr) => {
+        match $request.timeout() {
+            Some(timeout) => $call.timeout(timeout),
+            None => $call,
+        }
+    };
+}
+
 mod keys;
+mod leases;
 mod locks;
+mod ranges;
 mod watches;
 
 use std::{cell::RefCell, collections::HashMap, io, rc::Rc, time::Duration};
 
-use quorate::{Client, ClientBuilder, Error, LockGuard};
+use quorate::{CallOptions, Client, ClientBuilder, Error, LockGuard, Registration};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::{
@@ -33,6 +45,15 @@ struct Request {
     revision: u64,
     gets: Vec<String>,
     puts: Vec<String>,
+    lease: u64,
+    request_id: Option<String>,
+    end: Option<String>,
+    limit: u64,
+    descending: bool,
+    keys_only: bool,
+    shared: bool,
+    permits: Option<u32>,
+    previous: bool,
 }
 
 impl Request {
@@ -55,28 +76,50 @@ struct Session {
     client: Client,
     /// The locks, by the id of the command that has taken them.
     locks: RefCell<HashMap<u64, LockGuard<Client>>>,
+    registrations: RefCell<Vec<Registration<Client>>>,
     /// A Rust program closes a client by dropping it, and all its calls. This token does that to the calls.
     closed: CancellationToken,
 }
 
 type Outcome = Result<Value, Error>;
 
-/// Runs a command that needs a client. Returns `None` if there is no such command.
-async fn run(session: &Session, request: &Request) -> Option<Outcome> {
-    Some(match request.command.as_str() {
+/// Runs a command that needs a client. Fails with the name of a command or an argument that the library lacks.
+async fn run<'a>(session: &Session, request: &'a Request) -> Result<Outcome, &'a str> {
+    Ok(match request.command.as_str() {
+        "status" => Ok(status(&session.client).await),
         "put" => keys::put(session, request).await,
         "get" => keys::get(session, request).await,
-        "list" => keys::list(session, request).await,
+        "txn" if request.ttl.is_some() => return Err("ttl"),
         "txn" => keys::txn(session, request).await,
+        "increment" => keys::increment(session, request).await,
+        "list" => ranges::list(session, request).await,
+        "stream" => ranges::stream(session, request).await,
+        "count" => ranges::count(session, request).await,
+        "delete" => ranges::delete(session, request).await,
+        "lease" => leases::lease(session, request).await,
+        "register" => leases::register(session, request).await,
         "lock" => locks::lock(session, request).await,
         "unlock" => locks::unlock(session, request).await,
         "held" => Ok(locks::is_held(session, request).into()),
         "work" => locks::work(session, request).await,
         "lead" => locks::lead(session, request).await,
+        "observe" => locks::observe(session, request).await,
         "watch" => watches::watch(session, request).await,
         "mirror" => watches::mirror(session, request).await,
-        _ => return None,
+        "snapshots" => watches::snapshots(session, request).await,
+        command => return Err(command),
     })
+}
+
+/// Returns the leader that each member reports, by the member's id.
+async fn status(client: &Client) -> Value {
+    let mut leaders = HashMap::new();
+    for endpoint in client.endpoints() {
+        if let Ok(status) = client.status(&endpoint, CallOptions::default()).await {
+            leaders.insert(status.id.to_string(), status.leader_id);
+        }
+    }
+    json!(leaders)
 }
 
 /// Builds a client from the environment and the options of `connect`.
@@ -102,8 +145,8 @@ fn fail(request: &Request, reason: &str, message: &str, maybe_applied: bool) {
 
 async fn run_and_respond(session: Rc<Session>, request: Request) {
     match session.closed.run_until_cancelled(run(&session, &request)).await {
-        Some(Some(outcome)) => respond(&request, outcome),
-        Some(None) => fail(&request, "unsupported", &request.command, false),
+        Some(Ok(outcome)) => respond(&request, outcome),
+        Some(Err(feature)) => fail(&request, "unsupported", feature, false),
         None => fail(&request, "closed", "the call was dropped", true),
     }
 }
@@ -117,8 +160,8 @@ async fn serve() -> io::Result<()> {
         match request.command.as_str() {
             "connect" => {
                 let connected = build_client(&request).map(|client| {
-                    let (locks, closed) = Default::default();
-                    session = Some(Rc::new(Session { client, locks, closed }));
+                    let (locks, registrations, closed) = Default::default();
+                    session = Some(Rc::new(Session { client, locks, registrations, closed }));
                     Value::Null
                 });
                 respond(&request, connected);
