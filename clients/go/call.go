@@ -226,7 +226,15 @@ func (r *race[T]) pause(ctx context.Context, b *backoff, retryAfter time.Duratio
 	resumed, rounds := make(chan struct{}), r.rounds
 	r.hedges, r.overtaken, r.resumed = nil, nil, resumed
 	r.rounds++
+
+	// A quota that stays full gives few calls a turn, so each one makes its last attempt without waiting for that.
+	cancel := context.CancelFunc(func() {})
+	if b == r.limit && r.failure.isQuota() {
+		ctx, cancel = context.WithTimeout(ctx, max(retryAfter, quotaWait-time.Duration(uptime()-r.began)))
+	}
+
 	go func() {
+		defer cancel()
 		b.wait(ctx, rounds, retryAfter)
 		close(resumed)
 	}()
