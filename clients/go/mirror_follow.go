@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -30,7 +29,7 @@ func (m *Mirror) run() {
 
 // followAndReload follows the changes for as long as the history allows, and then reads all keys again.
 func (m *Mirror) followAndReload(ctx context.Context) error {
-	if err := m.follow(ctx); err != nil && !errors.Is(err, ErrCompacted) {
+	if err := m.follow(ctx); err != nil && !isOutsideHistory(err) {
 		return err
 	}
 	return m.load(ctx, read{})

@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"context"
-	"errors"
 	"iter"
 )
 
@@ -46,7 +45,7 @@ type observer struct {
 // next returns the leader once it may have changed.
 func (o *observer) next(ctx context.Context) (leader Leader, err error) {
 	if o.revision != 0 {
-		if o.isOutOfContact, err = o.awaitChange(ctx); err != nil && !errors.Is(err, ErrCompacted) {
+		if o.isOutOfContact, err = o.awaitChange(ctx); err != nil && !isOutsideHistory(err) {
 			return Leader{}, err
 		}
 

@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -51,7 +50,7 @@ func (e entry) awaitTurn(ctx context.Context) (revision uint64, err error) {
 			return p.revision, err
 		}
 
-		if err := e.awaitChange(ctx, p); err != nil && !errors.Is(err, ErrCompacted) {
+		if err := e.awaitChange(ctx, p); err != nil && !isOutsideHistory(err) {
 			return 0, err
 		}
 	}

@@ -134,13 +134,6 @@ func (s *subscription) beginAfter(revision uint64) {
 	}
 }
 
-func (s *subscription) fail(err error) {
-	s.hub.mutex.Lock()
-	defer s.hub.mutex.Unlock()
-
-	s.hub.end(s, err)
-}
-
 func (s *subscription) close() {
 	s.hub.mutex.Lock()
 	defer s.hub.mutex.Unlock()

@@ -108,10 +108,10 @@ func (c *Client) watch(
 		defer c.watches.add(s).close()
 
 		// The watch does not wait for this read, because it needs no quorum.
-		if start == 0 || uint64(start) > c.revision.Load()+1 {
+		if start == 0 {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
-			c.spawn(func() { c.checkStart(ctx, s, firstKey, uint64(start)) })
+			c.spawn(func() { c.findStart(ctx, s, firstKey) })
 		}
 
 		var err error
@@ -174,20 +174,18 @@ func (c *Client) checkWatch(ctx context.Context, key string, start int64) (err e
 	return err
 }
 
-// checkStart compares the start of a watch with the cluster's revision. Only a linearizable read proves anything,
-// because the watch's member may lag. Errors are left for the watch itself to report.
-func (c *Client) checkStart(ctx context.Context, s *subscription, key string, start uint64) {
-	found, err := c.get(ctx, key, read{isCountOnly: true})
-	revision := found.GetHeader().GetRevision()
-
-	switch {
-	case err != nil:
-	case start == 0:
-		s.beginAfter(revision)
-	case start > revision+1:
-		message := fmt.Sprintf("the watch starts at revision %d, but the cluster is at %d: read the keys again", start, revision)
-		s.fail(&Error{Reason: ReasonFutureRevision, Message: message})
+// findStart gives a watch from 0 the cluster's revision, in case its member is slow to name one. Errors are left for the
+// watch itself to report.
+func (c *Client) findStart(ctx context.Context, s *subscription, key string) {
+	if found, err := c.get(ctx, key, read{isCountOnly: true}); err == nil {
+		s.beginAfter(found.GetHeader().GetRevision())
 	}
+}
+
+// isOutsideHistory reports whether a watch has ended because the cluster no longer has its revision, or has gone back
+// behind it. Reading the keys again gives a revision from which a new watch works.
+func isOutsideHistory(err error) bool {
+	return failedWith(err, ReasonCompacted) || failedWith(err, ReasonFutureRevision)
 }
 
 func watchResponseOf(change change) WatchResponse {

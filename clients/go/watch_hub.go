@@ -145,7 +145,8 @@ func (h *watchHub) dispatch(r *pb.WatchResponse) error {
 
 	failure := fromDetail(r.GetCancel(), r.GetCancelMessage())
 	switch {
-	case failure.remedy == giveUp:
+	// A quorum has confirmed that the revision does not exist, so unlike a read, a watch need not try other members.
+	case failure.remedy == giveUp, failure.Reason == ReasonFutureRevision:
 		h.end(s, withOutcome(failure, false))
 
 	// The member may still count the watches of a broken stream, so a limit gets a moment to clear.

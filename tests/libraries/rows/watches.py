@@ -58,6 +58,10 @@ def future_revision(cluster, library):
     watch = client.watch(f"{library}/", start=revision + 1)
     assert beyond.reason(PATIENCE) == "future_revision", f"the watch has ended with {beyond.failure()}"
 
+    # That revision must not become the minimum of later reads.
+    for level in "session", "eventual":
+        client.do("get", key="key", level=level)
+
     cluster.put(f"{library}/key")
     watch.wait_for_items(bool, "the watch from the next revision has the change")
 
