@@ -1,3 +1,14 @@
 """The promises that all libraries keep, with one module per subject. Importing a module adds its rows to the table."""
 
-from . import answers, closing, failover, leases, load, locks, ranges, settings, sharing, watches  # noqa: F401
+from . import (  # noqa: F401
+    answers,
+    closing,
+    failover,
+    leases,
+    load,
+    locks,
+    ranges,
+    settings,
+    sharing,
+    watches,
+)

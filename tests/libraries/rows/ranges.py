@@ -43,7 +43,7 @@ def bounds(cluster, library):
     assert [pair["key"] for pair in cluster.pairs(str(library))] == neighbors
 
 
-@row(flags=["--range-pairs-max=2"], quick=True)
+@row(flags=["--range-pairs-max=2"])
 def one_revision(cluster, library):
     """Transactions keep rewriting all keys of a prefix. A stream, and a listing of many pages, show only one of them."""
     keys, values = [f"{library}/{number:02}" for number in range(100)], map(str, count())
