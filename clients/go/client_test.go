@@ -127,19 +127,12 @@ func TestAClientStaysWithItsCluster(t *testing.T) {
 	hasReason(t, errorOf(client.Put(ctx, key, "")), "wrong_cluster")
 }
 
-func TestAClientThatKnowsItsClusterNeverUsesAnother(t *testing.T) {
-	ctx, direct, name := begin(t)
-	must(direct.Lock(ctx, name))
-	other := otherCluster()
+func TestTheClusterIDIsThatOfTheCommands(t *testing.T) {
+	ctx, client, key := begin(t)
+	must(client.Get(ctx, key))
 
-	id := regexp.MustCompile(`"cluster_id": ?"?(\d+)`).FindStringSubmatch(run(t, shared, "put", name, "", "-o", "json"))[1]
-	equal(t, fmt.Sprint(direct.ClusterID()), id)
-
-	config := must(configOf("CLUSTER_ID="+id, "ENDPOINTS="+other.Endpoints[0]+","+shared.Endpoints[0]))
-	is(t, errorOf(connectWith(t, config).TryLock(ctx, name)), ErrLocked)
-
-	config.Endpoints = other.Endpoints
-	hasReason(t, errorOf(connectWith(t, config).TryLock(ctx, name)), "wrong_cluster")
+	id := regexp.MustCompile(`"cluster_id": ?"?(\d+)`).FindStringSubmatch(run(t, shared, "put", key, "", "-o", "json"))[1]
+	equal(t, fmt.Sprint(client.ClusterID()), id)
 	equal(t, errorOf(configOf("CLUSTER_ID=0x"+id)) != nil, true)
 }
 

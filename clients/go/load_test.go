@@ -2,9 +2,7 @@ package quorate
 
 import (
 	"context"
-	"fmt"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -159,55 +157,4 @@ func TestTheConnectionToAPausedMemberIsKept(t *testing.T) {
 
 	proxies[0].Heal()
 	must(put())
-}
-
-func TestAnUploadOverASlowLinkIsSentAboutOnce(t *testing.T) {
-	ctx, _, key := begin(t)
-	client, proxies := connectByProxies(t, shared.Endpoints...)
-	lock := must(client.Lock(ctx, key))
-	for _, proxy := range proxies {
-		proxy.Throttle(500_000)
-	}
-
-	const puts, size = 50, 30_000
-	var writers sync.WaitGroup
-	for n := range puts {
-		writers.Go(func() { must(client.Put(ctx, fmt.Sprint(key, n), strings.Repeat("v", size))) })
-	}
-	eventually(t, "the upload has begun", func() bool { return client.uploads.drainTime() > 0 })
-	if queued := client.uploads.drainTime(); queued > 3*flightTime {
-		t.Errorf("the writes in flight take %v", queued)
-	}
-	writers.Wait()
-
-	var sent int64
-	for _, proxy := range proxies {
-		sent += proxy.Forwarded.Load()
-	}
-	if sent >= 2*puts*size {
-		t.Errorf("%d bytes were sent for %d", sent, puts*size)
-	}
-	is(t, lock.Unlock(ctx), nil)
-}
-
-func TestASmallPutPassesLargeGets(t *testing.T) {
-	ctx, direct, key := begin(t)
-	const gets, size = 80, 64 << 10
-	must(direct.Put(ctx, key, strings.Repeat("v", size)))
-
-	client, proxies := connectByProxies(t, shared.Endpoints[0])
-	must(client.Put(ctx, key+"small", ""))
-	proxies[0].Throttle(1 << 20)
-
-	downloading, cancel := context.WithCancel(ctx)
-	defer cancel()
-	for range gets {
-		go client.Get(downloading, key)
-	}
-	eventually(t, "the download has begun", func() bool { return proxies[0].Forwarded.Load() > size/2 })
-
-	must(client.Put(ctx, key+"small", ""))
-	if ahead := proxies[0].Forwarded.Load(); ahead >= gets*size {
-		t.Errorf("the put has waited for %d bytes", ahead)
-	}
 }

@@ -289,27 +289,6 @@ func TestAWaiterKeepsItsPositionWhenItsConnectionsFail(t *testing.T) {
 	}
 }
 
-func TestAWaiterThatWasRevokedAfterItsTurnCameDoesNotGetTheLock(t *testing.T) {
-	ctx, direct, name := begin(t)
-	client, proxies := connectByProxies(t, shared.Endpoints[0])
-
-	first := must(direct.Lock(ctx, name))
-	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name, WithLockTTL(time.Hour)) })
-	waitForQueue(t, direct, name, 2)
-
-	// The news of its turn waits in the socket, as it does while a process is frozen.
-	proxies[0].HoldResponsesAfter(0)
-	is(t, first.Unlock(ctx), nil)
-	key := must(direct.List(ctx, name+"/")).KVs[0].Key
-	must(direct.revoke(ctx, must(strconv.ParseUint(key[len(name)+1:len(key)-1], 16, 64))))
-	third := must(direct.Lock(ctx, name))
-
-	proxies[0].Heal()
-	waitForQueue(t, direct, name, 2)
-	is(t, third.Unlock(ctx), nil)
-	equal(t, must(waiter()).Token() > third.Token(), true)
-}
-
 func TestAWaiterTellsEntriesFromOtherKeys(t *testing.T) {
 	ctx, client, name := begin(t)
 

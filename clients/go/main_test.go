@@ -7,7 +7,6 @@ import (
 	"log"
 	"os"
 	"reflect"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -21,25 +20,12 @@ const patience = time.Minute
 // shared serves the examples, and the tests that break no member.
 var shared *testcluster.Cluster
 
-// otherWatchesMax is the limit of watches on a member of the other cluster.
-const otherWatchesMax = 80
-
-// otherCluster returns a second cluster that no test breaks.
-var otherCluster = sync.OnceValue(func() *testcluster.Cluster {
-	cluster := must(testcluster.Start(fmt.Sprint("QUORATE_WATCHES_MAX=", otherWatchesMax)))
-	stopOther = cluster.Stop
-	return cluster
-})
-
-var stopOther = func() error { return nil }
-
 func TestMain(m *testing.M) {
 	var err error
 	if shared, err = testcluster.Start(); err != nil {
 		log.Fatal(err)
 	}
 	defer shared.Stop()
-	defer func() { stopOther() }()
 
 	for _, name := range []string{"USER", "TOKEN", "TOKEN_FILE", "CLUSTER_ID", "CLIENT_TLS_CA", "CLIENT_TLS_CERT", "CLIENT_TLS_KEY"} {
 		os.Unsetenv("QUORATE_" + name)

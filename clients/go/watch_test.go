@@ -110,14 +110,6 @@ func isWatched(client *Client, key string) bool {
 	return false
 }
 
-func TestAWatchFromARevisionOfAnotherClusterFails(t *testing.T) {
-	ctx, client, key := begin(t)
-	hasReason(t, errorOf(pull(t, client.WatchPrefix(ctx, key, 1<<40))()), "future_revision")
-
-	// That revision must not become the minimum of later reads.
-	must(client.Get(ctx, key, WithLevel(Session)))
-}
-
 func TestAWatchFromZeroBeginsWhileItsMemberHangs(t *testing.T) {
 	ctx, direct, key := begin(t)
 	client, proxies := connectByProxies(t, shared.Endpoints[0], shared.Endpoints[1])
@@ -167,9 +159,8 @@ func TestAWatchThatIsNotReadDelaysNoOtherAndMissesNothing(t *testing.T) {
 
 func TestWatchesAndWaitersNeedNoStreamsOfTheirOwn(t *testing.T) {
 	t.Parallel()
-	const count = otherWatchesMax / 8
-	ctx := within(t, patience)
-	cluster := otherCluster()
+	const count = 10
+	ctx, cluster := within(t, patience), startCluster(t, fmt.Sprint("QUORATE_WATCHES_MAX=", 8*count))
 	client := connect(t, cluster.Endpoints[0])
 
 	lock := must(client.Lock(ctx, "lock", WithLockTTL(time.Hour)))

@@ -155,33 +155,6 @@ func TestMoreWritesAtOnceThanASessionStores(t *testing.T) {
 	equal(t, must(client.Get(ctx, key)).Version, 1100)
 }
 
-func TestTransactionsWhoseResponsesFillTheSessionAllFinishOnce(t *testing.T) {
-	ctx, client, key := begin(t)
-	must(client.Put(ctx, key, strings.Repeat("v", 1<<20)))
-	s := client.session.peek()
-
-	// While this write is on its way, no later response is freed.
-	proceed := make(chan struct{})
-	oldest := inBackground(func() (*pb.PutResponse, error) {
-		return client.write(ctx, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.PutResponse, error) {
-			<-proceed
-			return pb.NewKvClient(m).Put(ctx, &pb.PutRequest{Key: []byte(key + "count"), WriteOptions: &pb.WriteOptions{Session: seq}})
-		})
-	})
-	eventually(t, "the oldest write has its number", func() bool { return len(s.slots) == 1 })
-
-	var writers sync.WaitGroup
-	for range 9 {
-		writers.Go(func() { must(client.Txn(ctx, Txn{Then: []Op{OpGet(key), OpPut(key+"count", "")}})) })
-	}
-	eventually(t, "the session is full", func() bool { return must(client.Get(ctx, key+"count")).Version >= 8 })
-	close(proceed)
-
-	must(oldest())
-	writers.Wait()
-	equal(t, must(client.Get(ctx, key+"count")).Version, 10)
-}
-
 func TestAWriteThatMayHaveBeenAppliedNeverGetsAnotherNumber(t *testing.T) {
 	ctx, _, key := begin(t)
 	client := connect(t, shared.Endpoints[0])

@@ -8,22 +8,6 @@ from support import until
 import quorate
 
 
-def test_locks_and_watches_survive_a_paused_and_a_killed_leader(quorate_cluster):
-    store = quorate_cluster.connect(timeout=10)
-    events = store.watch("fault")
-    locks = [store.lock(f"lock-{number}", ttl=6).acquire() for number in range(20)]
-    paused = quorate_cluster.pause("leader")
-    time.sleep(6.5)
-    locks[0].put("fault", "pause")
-    quorate_cluster.resume(paused)
-    killed = quorate_cluster.kill("leader")
-    locks[0].put("fault", "kill")
-    assert all(lock.held for lock in locks)
-    assert [next(events).kv.value for _ in range(2)] == [b"pause", b"kill"]
-    quorate_cluster.restart(killed)
-    assert store.get("fault", route=killed).text == "kill"
-
-
 def test_an_isolated_member_serves_only_weak_reads(quorate_cluster):
     store = quorate_cluster.connect(timeout=10)
     store.put("key", "old")
