@@ -38,8 +38,8 @@ pub struct GlobalArgs {
     pub endpoints: Vec<String>,
     /// Use only this cluster [env: QUORATE_CLUSTER_ID]
     #[arg(long, global = true, env = CLUSTER_ID_VARIABLE, hide_env = true, value_name = "ID")]
-    #[arg(value_parser = cluster_id, default_value = "", hide_default_value = true)]
-    cluster_id: GivenCluster,
+    #[arg(value_parser = cluster_id)]
+    cluster_id: Option<GivenCluster>,
     /// True if the command connects to the endpoints.
     #[arg(skip)]
     pub uses_endpoints: bool,
@@ -122,7 +122,7 @@ const MAX_AGE_DEFAULT: Duration = Duration::from_millis(500);
 impl GlobalArgs {
     /// Returns the only cluster that the command may use, if it was given one.
     pub fn cluster_id(&self) -> Option<ClusterId> {
-        self.cluster_id.0
+        self.cluster_id?.0
     }
 
     /// Fails if an endpoint leads to another cluster than the given one. This is for a command that opens connections
