@@ -270,7 +270,7 @@ async fn queue_during(stage: &Stage, paused: Paused) -> Result<(), Error> {
 }
 
 /// Returns the leases in a lock's queue, beginning with the holder's.
-async fn waiting_order(client: &Client, name: &'static str) -> Result<Vec<LeaseId>, Error> {
-    let queue = lock::inspect(client, &name.into(), CallOptions::default()).await?;
+async fn waiting_order(client: &Client, name: &str) -> Result<Vec<LeaseId>, Error> {
+    let queue = lock::inspect(client, &name.to_owned().into(), CallOptions::default()).await?;
     Ok(queue.entries.iter().map(|entry| entry.kv.lease).collect())
 }
