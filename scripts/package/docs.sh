@@ -10,7 +10,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 cp -R README.md CHANGELOG.md SECURITY.md ARCHITECTURE.md CONTRIBUTING.md LICENSE-APACHE LICENSE-MIT docs deploy "$DOC"
 rm -r "$DOC/deploy/debian"
 find "$DOC" -name '*.md' | while read -r page; do
-    sed -E 's#\[([^][]*)\]\((\.\./)*(bin|clients|crates|examples|proto|scripts|src|tests|tools)/[^)]*\.(rs|sh|py|js|json|go|proto)\)#\1#g
+    sed -E 's#\[([^][]*)\]\((\.\./)*(bin|clients|crates|examples|proto|scripts|src|tests|tools)/[^)]*\.(rs|sh|py|js|json|go|proto|md)\)#\1#g
         s#\[([^][]*)\]\((\.\./)*(bin|clients|crates|proto|scripts|src|tests|tools)[/a-z0-9_-]*\)#\1#g' "$page" >"$page.new"
     mv "$page.new" "$page"
 done

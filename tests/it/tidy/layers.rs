@@ -30,18 +30,21 @@ pub const CLIENT: Layers = Layers(&[
     ("mirror/", "snapshot contact follower mod"),
     // The parts of a remote client.
     ("connection/", "token services pipeline mod dial"),
-    ("call/", "retry failure pace hedge_budget breaker"),
+    ("call/", "retry failure pace outage hedge_budget breaker"),
     ("call/routing/", "state endpoint mod"),
     ("call/", "plan attempts uploads"),
     // The whole client.
-    ("", "lib"),
+    ("", "lib variables"),
     ("call/", "erased srv login connect"),
     ("call/silence/", "decision mod"),
     ("call/reach/", "decision mod"),
     ("call/", "hedge nearest session mod"),
-    ("rpc/", "write kv lease auth cluster import scan backup history mod"),
+    ("rpc/", "write kv renewals lease auth cluster import scan backup history mod"),
     ("watch/", "cursor mailbox stream resume mod"),
-    ("requests/", "answer steps read write ttl_put ttl update watch ready mirror register lease lock leader"),
+    (
+        "requests/",
+        "answer steps read cut_reads write ttl_put ttl update watch ready mirror register lease lock leader",
+    ),
     ("requests/typed/", "json read watch mirror mod"),
     ("requests/", "methods list mod"),
 ]);
