@@ -8,6 +8,7 @@ from . import (  # noqa: F401
     load,
     locks,
     ranges,
+    renewals,
     settings,
     sharing,
     watches,

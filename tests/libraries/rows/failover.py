@@ -4,9 +4,12 @@ import statistics
 import time
 from itertools import count, product
 
+from harness.cluster import STRANGER
 from harness.library import expect_success
 from harness.table import row
 from harness.waiting import eventually
+
+from .settings import expect_unused
 
 TTL = 10
 FAILOVERS = [
@@ -112,3 +115,73 @@ def slow_name_server(cluster, library):
     """A lookup takes longer than a connection may. Calls still succeed."""
     yield lambda: setattr(cluster.network, "lookup_seconds", 2.5)
     library.connect().do("put", key="key")
+
+
+@row("follower cut_off", "follower paused", "leader cut_off", "leader paused", size=3)
+def deleted_key(cluster, library, role, fault):
+    """The member that watches a holder's key fails, and the key is deleted. The holder learns of it long before its TTL."""
+    victim, endpoints = yield lambda: lead_to(cluster, "list", role)
+    # Otherwise a client could choose another member for its watch.
+    cluster.network.sever([library.host], set(cluster.ids) - {victim})
+    client = library.connect(endpoints)
+    lock = client.lock(f"locks/{library}", ttl=3600)
+    # A holder begins to watch its key only after a few seconds.
+    time.sleep(8)
+
+    yield lambda: (cluster.network.heal(), cluster.inflict(fault, victim))
+    cluster.delete(f"locks/{library}/")
+    eventually(lambda: not client.do("held", lock=lock), "the holder knows of its loss")
+
+
+@row("quorum", "network", size=3)
+def long_outage(cluster, library, lost):
+    """The quorum or the network is lost for several TTLs. All candidates, waiters, registrations and mirrors resume together."""
+    client, shards = library.connect(), range(20)
+    rival = cluster.enqueue(*(f"locks/{library}/{shard}" for shard in shards))
+    waiters = [client.begin_lock(f"locks/{library}/{shard}", ttl=300) for shard in shards]
+    candidates = [client.begin("lead", key=f"elections/{library}/{shard}", ttl=TTL) for shard in shards]
+    mirrors = [client.begin("snapshots", key=f"{library}/{shard}/") for shard in shards]
+    expect_success([client.begin("register", key=f"services/{library}/{shard}", ttl=TTL) for shard in shards])
+    eventually(lambda: all(call.items for call in candidates + mirrors), "all candidates and mirrors have begun")
+    eventually(lambda: cluster.count(f"locks/{library}/") == 2 * len(shards), "all waiters are in their queues")
+
+    yield cluster.lose_quorum if lost == "quorum" else cluster.network.hide_members
+    time.sleep(3 * TTL)
+    yield lambda: (cluster.network.heal(), cluster.start_all())
+    cluster.revoke(rival)
+    cluster.delete(f"services/{library}/")
+    cluster.put_all([f"{library}/{shard}/key" for shard in shards])
+
+    def count_behind():
+        return {
+            "candidates": sum(len(call.items) < 2 for call in candidates),
+            "waiters": sum(not call.done() for call in waiters),
+            "mirrors": sum(not call.items[-1] for call in mirrors),
+            "registrations": len(shards) - cluster.count(f"services/{library}/"),
+        }
+
+    # If each of them waited for a turn of its own, this would take minutes.
+    eventually(lambda: not any(count_behind().values()), lambda: f"all have resumed, but not {count_behind()}")
+    expect_success(waiters)
+    for waiter in waiters:
+        client.expect_held(waiter.number)
+
+
+@row(size=3)
+def reused_address(cluster, library):
+    """The leader dies, and its name leads to another cluster. That one knows no lease, but the holder keeps its lock."""
+    stranger = yield cluster.start_stranger
+    victim = yield cluster.leader
+    others = [f"{cluster.network.address(member)}:7401" for member in cluster.ids if member != victim]
+    client = library.connect([cluster.endpoint(victim), *others])
+    lock, watch = client.lock(f"locks/{library}", TTL), client.watch(f"{library}/")
+    cluster.network.misled[cluster.network.address(library.host)] = STRANGER
+    # A client may keep the answer of a lookup for a second.
+    time.sleep(2)
+
+    yield lambda: cluster.inflict("killed", victim)
+    time.sleep(TTL)
+    client.expect_held(lock)
+    client.do("put", key=f"{library}/key")
+    watch.wait_for_items(bool, "the watch has the change")
+    expect_unused(stranger, library)

@@ -4,9 +4,11 @@ import time
 from collections import Counter
 from concurrent.futures import FIRST_COMPLETED, wait
 
-from harness.library import expect_success, outcomes
+from harness.library import Call, expect_success, outcomes
 from harness.table import row
 from harness.waiting import eventually
+from network import background
+from rig import within
 
 MEGABYTE = 1_000_000
 MANY = 5000
@@ -109,6 +111,25 @@ def slow_download(cluster, library, small):
         lambda: [client.begin("get", key="large", timeout=120) for _ in range(20)],
         small,
     )
+
+
+@row("watch", "list", "txn")
+def slow_reader(cluster, library, kind):
+    """20 MB arrive over a slow link by other means than gets. The client keeps its lock, and serves small gets."""
+    keys = [f"large/{number:02}" for number in range(20)]
+    start = yield lambda: min(cluster.put(key, "x" * MEGABYTE) for key in keys)
+    client = library.connect()
+
+    def download():
+        if kind == "txn":
+            return [client.begin("txn", gets=[key], timeout=120) for key in keys]
+        if kind == "list":
+            return [client.begin("list", key=key, timeout=120) for key in keys]
+        watch, end = client.begin("watch", key="large/", revision=start, timeout=None), Call(0, "watch")
+        background(lambda: within(100, lambda: keys[-1] in watch.items, 0.1) and end.set_result(None))
+        return [end]
+
+    transfer(cluster, library, client, "download", download, "get")
 
 
 def expect_only(calls, *allowed):

@@ -208,3 +208,25 @@ def election_loop_after_restore(cluster, library):
     after = library.connect().begin("lead", key=f"elections/{library}", ttl=10)
     after.wait_for_items(bool, "the candidate leads again")
     assert after.items[0] > before.items[-1], "the fencing token has not grown"
+
+
+@row(size=3)
+def broken_unseen(cluster, library):
+    """Keys are deleted and compacted while their holder is cut off. It learns of each loss, and keeps its other locks."""
+    client = library.connect()
+    broken, intact = (
+        [client.lock(f"{kind}/{library}/{number}", ttl=3600) for number in range(20)] for kind in ("broken", "intact")
+    )
+    # A holder begins to watch its key only after a few seconds.
+    time.sleep(4)
+
+    yield cluster.network.hide_members
+    cluster.delete(f"broken/{library}/")
+    revision = yield lambda: [cluster.put("other") for _ in range(5)][-1]
+    # Members keep at least the last 10 s of history. With this TTL, no renewal can reveal the end of the outage.
+    time.sleep(20)
+
+    yield lambda: (cluster.ask("kv/compaction", revision=revision), cluster.network.heal())
+    eventually(lambda: not any(client.do("held", lock=lock) for lock in broken), "the holder knows of all losses")
+    for lock in intact:
+        client.expect_held(lock)

@@ -187,3 +187,46 @@ def rolled_back_cluster(cluster, library):
     for rival in rivals:
         cluster.revoke(rival)
     waiter.value()
+
+
+@row("follower", "leader", size=3)
+def lagging_member(cluster, library, role):
+    """Watches start and resume on a member that lacks their revision. They wait for it, and report each change once."""
+    laggard = yield getattr(cluster, role)
+    endpoints = sorted(cluster.endpoints, key=lambda endpoint: endpoint == cluster.endpoint(laggard))
+    others, keys = set(cluster.ids) - {laggard}, [f"{library}/{number}" for number in range(21)]
+
+    yield lambda: cluster.inflict("cut_off", laggard)
+    resumed = library.connect(endpoints).watch(f"{library}/", start=cluster.put("start") + 1)
+    revision = [cluster.put(key) for key in keys[:-1]][-1]
+    resumed.wait_for_items(lambda seen: keys[-2] in seen, "the watch is ahead of the laggard")
+
+    cluster.network.sever([library.host], others)
+    started = library.connect(endpoints[-1:]).begin("watch", key=f"{library}/", revision=revision + 1, timeout=None)
+    # This outlasts a client's patience with a silent member, and a member's wait for a revision.
+    time.sleep(15)
+
+    yield cluster.network.heal
+    cluster.put(keys[-1])
+    for watch, expected in (resumed, keys), (started, ["started", keys[-1]]):
+        watch.wait_for_items(lambda seen: keys[-1] in seen, "the watch has the last change")
+        assert watch.items == expected, f"the watch has reported {watch.items}"
+
+
+@row(size=3)
+def slow_member(cluster, library):
+    """A member is in touch with its leader, but seconds behind. A watch from the cluster's next revision waits for it."""
+    laggard = yield cluster.follower
+    cluster.network.sever([library.host], set(cluster.ids) - {laggard})
+    client = library.connect([cluster.endpoint(laggard)])
+    client.do("get", key="key", level="eventual")
+
+    def fall_behind():
+        cluster.network.throttle(laggard, "download")
+        cluster.faulty.add(laggard)
+        return [cluster.put("large", "x" * 100_000) for _ in range(120)][-1]
+
+    revision = yield fall_behind
+    watch = client.begin("watch", key=f"{library}/", revision=revision + 1, timeout=None)
+    cluster.put(f"{library}/key")
+    watch.wait_for_items(lambda seen: f"{library}/key" in seen, "the watch has the change")
