@@ -47,8 +47,9 @@ class BaseClient(PerProcess):
         """Creates a client, which connects at its first request.
 
         Without `endpoints`, it reads the variables of the commands: `QUORATE_ENDPOINTS`, `QUORATE_CLUSTER_ID`,
-        `QUORATE_CLIENT_TLS_CA`, `QUORATE_CLIENT_TLS_CERT`, `QUORATE_CLIENT_TLS_KEY`, `QUORATE_USER`, `QUORATE_PASSWORD`,
-        `QUORATE_PASSWORD_FILE`, `QUORATE_TOKEN` and `QUORATE_TOKEN_FILE`. Other arguments take precedence over them.
+        `QUORATE_CLIENT_TLS_CA`, `QUORATE_CLIENT_TLS_CERT`, `QUORATE_CLIENT_TLS_KEY`, `QUORATE_USER`,
+        `QUORATE_PASSWORD`, `QUORATE_PASSWORD_FILE`, `QUORATE_TOKEN` and `QUORATE_TOKEN_FILE`. Other arguments take
+        precedence over them.
 
         Args:
             endpoints: The members, as `host:port,host:port` or a list. `srv:NAME` stands for the SRV records of a name.
@@ -75,7 +76,7 @@ class BaseClient(PerProcess):
 
 
 def _cluster_id_from_env() -> int | None:
-    text = os.getenv("QUORATE_CLUSTER_ID", "").strip().strip("\"'")
+    text = os.getenv("QUORATE_CLUSTER_ID", "").removeprefix("\ufeff").strip().strip("\"'").strip()
     if text and not text.isdecimal():
         raise create("invalid", "QUORATE_CLUSTER_ID: it must be a decimal number")
     return int(text) if text else None

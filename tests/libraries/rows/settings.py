@@ -189,6 +189,18 @@ def cluster_id(cluster, library, source):
     expect_unused(stranger, library)
 
 
+@row()
+def cluster_id_forms(cluster, library):
+    """Every form of QUORATE_CLUSTER_ID means what it means to the commands."""
+    cluster.put("key")
+    number = json.loads(cluster.command("get", "key", "--output=json"))["header"]["cluster_id"]
+    working = ["", " ", '""', f'"{number}"', f"' {number} '", f"\ufeff{number}\r\n"]
+    failing = ["0", "12345", "-1", "none", f"{number}0000", f"{int(number):#x}"]
+    yield from compare_with_commands(
+        cluster, library, *([{"CLUSTER_ID": text} for text in texts] for texts in (working, failing))
+    )
+
+
 @row(size=3)
 def misleading_addresses(cluster, library):
     """The addresses that the members advertise lead to another cluster, as behind a tunnel. It serves no call."""
