@@ -82,6 +82,27 @@ def revoked_waiter(cluster, library):
     assert not outcomes(waiters)["ok"], f"revoked waiters have got locks that a rival holds: {dict(outcomes(waiters))}"
 
 
+@row()
+def expired_waiter(cluster, library):
+    """A waiter is cut off until its lease expires. It joins the queue again, as `quorate lock` does, and gets the lock."""
+    name, client = f"locks/{library}", library.connect()
+    holder = cluster.enqueue(name)
+    waiter = client.begin_lock(name, ttl=5)
+    eventually(lambda: cluster.count(f"{name}/") == 2, "the waiter is in the queue")
+    # Nothing shows when the waiter has read its queue.
+    time.sleep(2)
+
+    cluster.network.isolate(library.host)
+    eventually(lambda: cluster.count(f"{name}/") == 1, "the waiter's lease has expired")
+    yield cluster.network.heal
+    eventually(lambda: cluster.count(f"{name}/") == 2 or waiter.done(), "the waiter is in the queue again")
+    assert not waiter.done(), f"the wait has ended with {waiter.failure()}"
+
+    cluster.revoke(holder)
+    waiter.value()
+    client.expect_held(waiter.number)
+
+
 @row(quick=True)
 def paused_holder(cluster, library):
     """A holder is paused beyond its TTL. The check that its guide teaches reports the loss before the next step."""
