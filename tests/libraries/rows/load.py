@@ -27,6 +27,8 @@ def outage(cluster, library, role):
     eventually(lambda: cluster.count("shards/") == rivals + len(names), "all callers are in their queues")
     if role == "holders":
         expect_success(locks)
+        # A holder reads its key once, up to 2 s after the grant. That is a cost of acquiring, not of the outage.
+        time.sleep(3)
     assert cluster.calls() > 0, "the metrics count no calls"
 
     cluster.lose_quorum()

@@ -54,6 +54,11 @@ impl Attempts {
         self.connect_errors.extend(why_empty.map(|why| (name.to_owned(), why.to_owned())));
     }
 
+    /// Whether the call has paused for longer than an election usually takes.
+    pub(super) fn is_prolonged(&self) -> bool {
+        self.pauses > 5
+    }
+
     pub(super) fn next_pause(&mut self, jitter: f64) -> Duration {
         let pause = retry::pause(self.pauses, jitter);
         self.pauses += 1;

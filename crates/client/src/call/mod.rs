@@ -421,10 +421,8 @@ impl Client {
         };
 
         // A spent budget ends the call if the application has set it. The default budget only slows the call down.
-        if !self.inner.budget.take() {
-            if failure.error().is_outage(true) {
-                self.inner.outage.begin();
-            }
+        let is_spent = !self.inner.budget.take();
+        if is_spent {
             if self.inner.settings.retry_budget.is_some() {
                 return Err(attempts.most_informative(failure).into());
             }
@@ -433,14 +431,26 @@ impl Client {
             }
         }
 
+        let is_outage = failure.error().is_outage(true) && plan.work.needs_quorum();
+        if is_outage && (is_spent || attempts.is_prolonged()) {
+            self.inner.outage.begin();
+        }
+
         let failure = attempts.most_informative(failure);
         if !retry::has_time_for_another(plan.kind, pause, plan.remaining()) {
             return Err(failure.into());
         }
 
         tracing::debug!(request_id = ?plan.request_id, error = %failure.error(), ?pause, "retrying");
-        attempts.failure = Some(failure);
         sleep(pause).await;
+
+        if is_outage && is_spent && !plan.is_urgent && self.inner.outage.is_on() {
+            let turn = timeout_at(plan.deadline, self.inner.outage.turn()).await;
+            if turn.is_err() || !retry::has_time_for_another(plan.kind, Duration::ZERO, plan.remaining()) {
+                return Err(failure.into());
+            }
+        }
+        attempts.failure = Some(failure);
         Ok(())
     }
 }

@@ -1,5 +1,5 @@
-//! Lets the locks, elections and mirrors of a client take turns during a long outage, so that their retries do not grow
-//! with their number. The program's own calls and renewals never wait here.
+//! One back-off for all calls of a client during a long outage, so that its load does not grow with the number of its locks,
+//! elections and mirrors. Their calls take turns, and so do all retries once the retry budget is spent. Renewals never wait here.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use tokio::{
 
 use super::pace::Work;
 
-/// The time between two turns. A call is retried for longer than that, so one is usually in flight to see the recovery.
-const TURN_INTERVAL: Duration = Duration::from_secs(3);
+/// The time between two turns. The first call that succeeds releases all others.
+const TURN_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) struct Outage {
     is_on: watch::Sender<bool>,
@@ -28,14 +28,14 @@ impl Outage {
         *self.is_on.borrow()
     }
 
-    /// Records that calls have spent the retry budget, and still cannot reach a leader.
+    /// Records that a call has been retried for a while, and still cannot reach a leader.
     pub fn begin(&self) {
         self.set(true);
     }
 
     /// Ends the outage, unless a member without a quorum could have done this `work` too.
     pub fn note_success(&self, work: Work) {
-        if matches!(work, Work::Quorum | Work::Renewal | Work::Write | Work::Scan) && self.is_on() {
+        if work.needs_quorum() && self.is_on() {
             self.set(false);
         }
     }
@@ -80,15 +80,15 @@ mod tests {
 
         let turns = join_all((0..5).map(async |_| {
             outage.turn().await;
-            began.elapsed().as_secs()
+            began.elapsed().as_millis()
         }));
         let answers = async {
-            sleep(Duration::from_secs(1)).await;
+            sleep(Duration::from_millis(100)).await;
             outage.note_success(Work::Local);
-            sleep(Duration::from_secs(6)).await;
+            sleep(Duration::from_millis(500)).await;
             outage.note_success(Work::Renewal);
         };
 
-        assert_eq!(tokio::join!(turns, answers).0, [0, 3, 6, 7, 7]);
+        assert_eq!(tokio::join!(turns, answers).0, [0, 250, 500, 600, 600]);
     }
 }

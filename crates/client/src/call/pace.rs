@@ -46,6 +46,11 @@ impl Work {
         }
     }
 
+    /// Whether only a member that reaches a quorum can do this work.
+    pub fn needs_quorum(self) -> bool {
+        matches!(self, Work::Quorum | Work::Renewal | Work::Write | Work::Scan)
+    }
+
     /// For work that can take long on a healthy member, returns the kind of small read that tells slow from silent.
     pub fn probe(self) -> Option<Work> {
         match self {

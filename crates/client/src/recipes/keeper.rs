@@ -34,7 +34,10 @@ use tokio_util::{
     task::{AbortOnDropHandle, task_tracker::TaskTrackerToken},
 };
 
-use super::{detached::DetachedEntry, leaving::LEAVING_TIME_MAX, loss::Loss, own_key::until_entry_gone};
+use super::{
+    backoff::wait_for_turn, detached::DetachedEntry, leaving::LEAVING_TIME_MAX, loss::Loss,
+    own_key::until_entry_gone,
+};
 use crate::{
     any_store::AnyStore,
     env::Moment,
@@ -265,8 +268,12 @@ impl Drop for OwnedLease {
         let may_have_keys = !self.shared.ended.is_cancelled() || self.shared.has_joined.load(SeqCst);
         if self.revoke_on_drop && may_have_keys {
             let counted = self.counted.take();
-            let revocation = revoke(self.shared.clone(), Duration::MAX);
-            self.runtime.spawn(revocation.map(|_| drop(counted)));
+            let shared = self.shared.clone();
+            self.runtime.spawn(async move {
+                wait_for_turn(&shared.api).await;
+                revoke(shared, Duration::MAX).await;
+                drop(counted);
+            });
         }
     }
 }
@@ -493,6 +500,9 @@ async fn revoke(shared: Arc<SharedLease>, time_limit: Duration) -> bool {
             break;
         }
         sleep(pause).await;
+        if timeout(time_limit, wait_for_turn(&shared.api)).await.is_err() {
+            break;
+        }
     }
     false
 }
