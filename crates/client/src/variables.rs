@@ -36,7 +36,8 @@ impl ClientBuilder {
         let [ca, cert, key] = ["QUORATE_CLIENT_TLS_CA", "QUORATE_CLIENT_TLS_CERT", "QUORATE_CLIENT_TLS_KEY"]
             .map(|name| file(name).unwrap_or_default());
 
-        let cluster_id = text("QUORATE_CLUSTER_ID")?.map(|id| unquote(&id).parse()).transpose();
+        let cluster_id = text("QUORATE_CLUSTER_ID")?.unwrap_or_default();
+        let cluster_id = Some(unquote(&cluster_id)).filter(|id| !id.is_empty()).map(str::parse).transpose();
         let cluster_id =
             cluster_id.map_err(|_| invalid("QUORATE_CLUSTER_ID", "it must be a decimal number"))?;
 
