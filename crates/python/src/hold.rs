@@ -182,6 +182,13 @@ impl Keeper {
         lock.tenure().run(self.until_unwanted()).await;
         self.withdraw();
         self.outlast_work(lock.tenure().loss()).await;
+
+        // An outage can cost many locks at once, so their releases take turns. A lock that gets none is revoked later.
+        if let Some(Loss::NotRenewed(Some(error))) = lock.tenure().loss()
+            && let Some(turn) = api.internals().hooks.turn_in_outage()
+        {
+            tokio::time::timeout(api.internals().timeout(None), turn).await.map_err(|_| error)?;
+        }
         Ok(self.unless_failed(lock.release()).await??)
     }
 
