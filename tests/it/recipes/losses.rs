@@ -118,18 +118,23 @@ async fn a_short_lock_neither_reads_nor_watches_its_key() -> Result<(), Error> {
 async fn a_member_that_lags_refuses_or_compacts_causes_no_loss() -> Result<(), Error> {
     let nodes = Nodes::on_idle_time().await;
     let store = Faulty::new(nodes.node(1));
-    let guard = store.lock_with(LockOptions::new("job")).await?;
     let faults =
         [Faulty::set_lagging, Faulty::set_compacting, Faulty::set_shutting_down, Faulty::set_watches_full];
+
+    // A holder reads its key only when it starts a watch, so each fault gets a new holder.
     for (number, set) in faults.into_iter().enumerate() {
+        let guard = store.lock_with(LockOptions::new(format!("job-{number}"))).await?;
         set(&store, true);
         store.take_calls();
-        sleep(guard.ttl() + WATCHING).await;
+        sleep(2 * WATCHING).await;
         assert!(store.take_calls().contains(&"range"), "fault {number} met no read");
         assert_eq!(guard.loss(), None, "fault {number}");
         set(&store, false);
     }
+
+    let guard = store.lock_with(LockOptions::new("job")).await?;
     store.set_watches_full(true);
+    sleep(WATCHING).await;
     nodes.node(0).delete(guard.owner_key().clone()).await?;
     assert_eq!(loss_of(&guard).await, Some(Loss::KeyDeleted), "a read finds what no watch reports");
     Ok(())
