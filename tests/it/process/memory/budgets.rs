@@ -76,8 +76,12 @@ async fn keys_with_a_ttl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_with_a_ttl_in_256_and_512_mib() {
+async fn keys_with_a_ttl_in_256_mib() {
     survives_alone(256, Structure::KeysWithTtl).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_with_a_ttl_in_512_mib() {
     survives_alone(512, Structure::KeysWithTtl).await;
 }
 
