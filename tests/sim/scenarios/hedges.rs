@@ -58,7 +58,8 @@ async fn late_put(stage: Arc<Stage>) {
             stage.read(&client, Level::Linearizable, 1).await;
         }
 
-        let has_ended = without_leader(&stage, &client, stage.put(&client, "k", 0)).await;
+        // Only a put that returns a value shares its stream with gets.
+        let has_ended = without_leader(&stage, &client, stage.put_asking(&client, "k", 0, true)).await;
         assert!(has_ended || !sessions, "hedges: a put has waited for a silent leader");
     }
 }

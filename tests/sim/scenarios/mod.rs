@@ -384,8 +384,13 @@ impl Stage {
     /// Writes a unique value, followed by `padding` bytes. Returns whether the write was
     /// acknowledged.
     pub async fn put(&self, client: &Client, key: &str, padding: usize) -> bool {
+        self.put_asking(client, key, padding, false).await
+    }
+
+    /// Like [`Self::put`], but asks for the previous pair if `prev_kv` is set.
+    pub async fn put_asking(&self, client: &Client, key: &str, padding: usize, prev_kv: bool) -> bool {
         let mark = self.mark();
-        let put = Put { key: key.to_owned().into(), value: padded(&mark, padding), ..Put::default() };
+        let put = Put { key: key.to_owned().into(), value: padded(&mark, padding), prev_kv, lease: 0 };
         let began = now();
         let outcome = Outcome::written(client.put_with(put, CallOptions::default()).await);
         self.note(began, Call::Write { mark, session: false }, outcome)
