@@ -160,7 +160,7 @@ async fn ninth_decile(client: &Client, call: Call, callers: usize) -> Result<Dur
                 Call::Update => drop(client.update("k", |_| "v").await?),
                 Call::Sync => drop(mirror.as_ref().expect("a mirror").sync().await?),
                 Call::Handover => {
-                    let lock = client.lock_with(LockOptions::new("job")).await?;
+                    let lock = client.lock("job").await?;
                     times.borrow_mut().extend(released.replace(Some(Instant::now())).map(|at| at.elapsed()));
                     lock.release().await?;
                     continue;

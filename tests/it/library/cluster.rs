@@ -142,7 +142,7 @@ async fn a_dropped_cluster_leaves_no_files_and_its_nodes_fail() -> Result<(), Er
     drop(cluster);
     assert_eq!(error(node.put("a", "1").await), Error::ShuttingDown);
     assert_eq!(error(node.get("a").at(Level::Eventual).await), Error::ShuttingDown);
-    assert_eq!(soon(node.elect("a").lead(async |_| Ok(()))).await, Err(Error::ShuttingDown));
+    assert_eq!(soon(node.elect("a").run(async |_| Ok(()))).await, Err(Error::ShuttingDown));
     drop(node);
     assert!(!dir.exists());
     Ok(())

@@ -17,6 +17,7 @@ use rand::RngExt;
 use rustix::process::Signal;
 use tokio::task::JoinSet;
 
+use crate::support::locks::WithOptions;
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, Spec, signal},

@@ -12,6 +12,7 @@ use quorate_client::recipes::{
 use quorate_types::{CallOptions, ElectionLeader, Error, Revision};
 
 use super::fixture::Nodes;
+use crate::support::locks::WithOptions;
 use crate::support::{NEVER, SOON};
 
 fn candidate(value: &str) -> LockOptions {

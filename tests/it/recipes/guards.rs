@@ -7,7 +7,9 @@ use quorate_client::recipes::{LockOptions, Recipes};
 use quorate_types::{CallOptions, Error, Grant, LockMode, LockProgress, Put};
 
 use super::{faulty::Faulty, fixture::Nodes};
+use crate::support::locks::WithOptions;
 use crate::support::{NEVER, SOON, eventually};
+use quorate_client::recipes::acquire::{Policy, acquire};
 
 fn options(name: &str, ttl_ms: u64) -> LockOptions {
     LockOptions { ttl: Duration::from_millis(ttl_ms), ..LockOptions::new(name.to_owned()) }
@@ -92,14 +94,16 @@ async fn a_lock_request_that_times_out_leaves_the_queue() {
 }
 
 #[tokio::test]
-async fn lock_until_reports_the_position_and_the_grant() {
+async fn a_waiter_reports_the_position_and_the_grant() {
     let nodes = Nodes::three().await;
     let first = nodes.node(0).lock_with(lasting("way")).await.expect("the lock");
     let (sender, mut progress) = tokio::sync::mpsc::channel(8);
     let node = nodes.node(1).clone();
     let waiting = tokio::spawn(async move {
-        let report = |progress: &LockProgress| drop(sender.try_send(progress.clone()));
-        node.lock_until(lasting("way"), std::future::pending(), report).await
+        let report = |progress: Result<&LockProgress, &quorate::Error>| {
+            let _ = progress.map(|progress| sender.try_send(progress.clone()));
+        };
+        acquire(&node, lasting("way"), Policy::default(), std::future::pending(), report).await
     });
     assert!(matches!(progress.recv().await, Some(LockProgress::Queued { position: 1, .. })));
     first.release().await.expect("the lock is held");

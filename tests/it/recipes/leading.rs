@@ -1,4 +1,4 @@
-//! The loop that stays in an election: `lead` and `lead_until`.
+//! The loop that stays in an election: `run` and `run_until`.
 
 use std::{
     future::pending,
@@ -47,17 +47,17 @@ struct Candidate<A: Api> {
     task: AbortOnDropHandle<Result<(), Error>>,
 }
 
-impl<A: Api> Candidate<A> {
+impl<A: quorate::Store> Candidate<A> {
     fn start(store: A, ttl: Duration) -> Candidate<A> {
         let (elected, tenures) = mpsc::channel(16);
         let task = tokio::spawn(async move {
-            let work = async |tenure| {
+            let work = async move |tenure| {
                 let dropped = CancellationToken::new();
                 let _on_drop = dropped.clone().drop_guard();
                 let _ = elected.send((tenure, dropped)).await;
                 pending().await
             };
-            store.lead(options(ttl), work).await
+            store.elect(NAME).ttl(ttl).run(work).await
         });
         Candidate { tenures, task: AbortOnDropHandle::new(task) }
     }
@@ -152,13 +152,13 @@ async fn work_is_not_polled_again_after_a_pause() -> Result<(), Error> {
     let (cluster, elections) = (embedded::start(1).await?, AtomicU32::new(0));
     let work = async |tenure: Tenure<_>| {
         if elections.fetch_add(1, Ordering::SeqCst) > 0 {
-            return Ok("elected again");
+            return Ok::<_, Error>("elected again");
         }
         std::thread::sleep(tenure.remaining());
         yield_now().await;
         Ok("polled after the deadline")
     };
-    assert_eq!(soon(embedded::client(&cluster).lead(options(SHORT), work)).await?, "elected again");
+    assert_eq!(soon(embedded::client(&cluster).elect(NAME).ttl(SHORT).run(work)).await?, "elected again");
     Ok(())
 }
 
@@ -168,8 +168,8 @@ async fn work_is_restarted_only_after_errors_that_can_heal() -> Result<(), Error
     let (client, invalid) = (embedded::client(&cluster), Error::Invalid("a bug".into()));
     let mut results = [Err(Error::NoQuorum), Ok(7), Err(invalid.clone())].into_iter();
     let mut work = |_| std::future::ready(results.next().expect("no further election"));
-    assert_eq!(soon(client.lead(options(LONG), &mut work)).await, Ok(7));
-    assert_eq!(soon(client.lead(options(LONG), &mut work)).await, Err(invalid));
+    assert_eq!(soon(client.elect(NAME).ttl(LONG).run(&mut work)).await, Ok(7));
+    assert_eq!(soon(client.elect(NAME).ttl(LONG).run(&mut work)).await, Err(invalid));
     assert!(client.try_lock(options(LONG)).await?.is_some(), "the loop has not resigned");
     Ok(())
 }
@@ -177,14 +177,14 @@ async fn work_is_restarted_only_after_errors_that_can_heal() -> Result<(), Error
 #[tokio::test]
 async fn a_campaign_that_cannot_succeed_ends_the_loop() -> Result<(), Error> {
     let mut cluster = embedded::start(1).await?;
-    let (node, work) = (cluster.node(1), async |_| Ok(()));
-    assert!(matches!(soon(node.elect("").lead(work)).await, Err(Error::Invalid(_))));
-    assert!(matches!(soon(node.elect(NAME).ttl(Duration::ZERO).lead(work)).await, Err(Error::Invalid(_))));
+    let (node, work) = (cluster.node(1), async |_| Ok::<_, Error>(()));
+    assert!(matches!(soon(node.elect("").run(work)).await, Err(Error::Invalid(_))));
+    assert!(matches!(soon(node.elect(NAME).ttl(Duration::ZERO).run(work)).await, Err(Error::Invalid(_))));
 
     let mut leader = Candidate::start(node.clone(), SHORT);
     leader.elected().await;
     let _other = node.elect("other").ttl(LONG).await?;
-    let impatient = node.elect("other").wait(A_WHILE).lead(work);
+    let impatient = node.elect("other").wait(A_WHILE).run(work);
     assert_eq!(soon(impatient).await, Err(Error::deadline(lock::THE_LOCK)));
 
     cluster.stop(1).await?;
@@ -202,7 +202,7 @@ async fn a_stopped_loop_has_left_the_queue_when_it_returns() -> Result<(), Error
     let [stop_leader, stop_standby] = [(); 2].map(|()| CancellationToken::new());
     let candidate = |stop: &CancellationToken| {
         let stop = stop.clone().cancelled_owned();
-        client.elect(NAME).ttl(LONG).lead_until(stop, |_| pending::<Result<(), Error>>())
+        client.elect(NAME).ttl(LONG).run_until(stop, |_| pending::<Result<(), Error>>())
     };
     let standby = async {
         queue_has(&client, 1).await;

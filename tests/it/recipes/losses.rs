@@ -13,6 +13,7 @@ use super::{
     faulty::Faulty,
     fixture::{LONG, Nodes},
 };
+use crate::support::locks::WithOptions;
 use crate::support::{NEVER, SOON, embedded, eventually};
 
 /// Every holder watches its key after this time.

@@ -7,6 +7,7 @@ use quorate::{CallOptions, Error, KeyValue, LockMode};
 use quorate_client::recipes::{LockOptions, Recipes, lock};
 
 use super::fixture::{LONG, Nodes};
+use crate::support::locks::WithOptions;
 use crate::support::{NEVER, SOON, eventually};
 
 const MODES: [LockMode; 3] = [LockMode::Exclusive, LockMode::Shared, LockMode::Permits(1)];

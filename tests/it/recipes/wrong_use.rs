@@ -6,6 +6,7 @@ use quorate_client::recipes::{LockOptions, Recipes, election, lock};
 use quorate_types::{Acquire, CallOptions, Error, Guard, LockMode};
 
 use super::fixture::{LONG, Nodes, acquire_of};
+use crate::support::locks::WithOptions;
 
 /// Checks that `acquire` and `try_acquire` both refuse a request, and returns the error.
 async fn refused(nodes: &Nodes, request: Acquire) -> Error {

@@ -8,6 +8,7 @@ pub mod embedded;
 pub mod http;
 pub mod idle_time;
 pub mod load;
+pub mod locks;
 pub mod members;
 pub mod memory_limit;
 pub mod needs;

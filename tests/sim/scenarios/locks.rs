@@ -72,7 +72,7 @@ async fn take(client: &Client, session: LeaseId) -> Result<Held, Error> {
 /// A waiter's session is revoked, and then the holder releases the lock.
 async fn ends_in_the_queue(stage: &Stage) -> Result<(), Error> {
     let client = client(stage).await;
-    let holder = client.lock_with(LockOptions { ttl: TTL, ..LockOptions::new(NAME) }).await?;
+    let holder = client.lock(NAME).ttl(TTL).await?;
     let session = session(&client).await?;
     let mut waiting = lock::acquire(&client, request(session), CallOptions::default()).await?;
     // The first progress report shows that the session is queued.

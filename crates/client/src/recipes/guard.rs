@@ -209,7 +209,7 @@ impl<A: Api> Deref for Leadership<A> {
 }
 
 impl<A: Api> Leadership<A> {
-    pub(super) fn new(guard: LockGuard<A>) -> Leadership<A> {
+    pub(crate) fn new(guard: LockGuard<A>) -> Leadership<A> {
         Leadership { guard }
     }
 

@@ -3,12 +3,17 @@
 use std::{future::pending, marker::PhantomData, time::Duration};
 
 use bytes::Bytes;
+use futures::TryFutureExt;
 use quorate_types::{Error, IntoBytes, LockMode, WorkError};
 
 use super::answer::Answer;
 use crate::{
-    api::{Api, AsyncResult},
-    recipes::{Leadership, LockGuard, LockOptions, Recipes, Tenure, candidate, once},
+    api::Api,
+    recipes::{
+        Leadership, LockGuard, LockOptions, Tenure,
+        acquire::{Policy, acquire, log_interruptions},
+        candidate, once,
+    },
 };
 
 /// A request that waits for a lock or for leadership and resolves to the guard `G`.
@@ -218,25 +223,6 @@ impl<A: Api> ElectRequest<'_, A> {
         candidate::lead(self.api, self.lock, stop, |tenure| async move { (*work.lock().await)(tenure).await })
             .await
     }
-
-    /// Like [`run`](Self::run), for a closure that returns a future.
-    #[doc(hidden)]
-    pub async fn lead<T: Send, W: AsyncResult<T>>(
-        self,
-        work: impl FnMut(Tenure<A>) -> W + Send,
-    ) -> Result<T, Error> {
-        self.api.lead(self.lock, work).await
-    }
-
-    /// Like [`run_until`](Self::run_until), for a closure that returns a future.
-    #[doc(hidden)]
-    pub async fn lead_until<T: Send, W: AsyncResult<T>>(
-        self,
-        stop: impl Future<Output = ()> + Send,
-        work: impl FnMut(Tenure<A>) -> W + Send,
-    ) -> Result<Option<T>, Error> {
-        self.api.lead_until(self.lock, stop, work).await
-    }
 }
 
 impl<'a, A: Api> IntoFuture for LockRequest<'a, A> {
@@ -244,7 +230,8 @@ impl<'a, A: Api> IntoFuture for LockRequest<'a, A> {
     type IntoFuture = Answer<'a, LockGuard<A>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.api.lock_with(self.lock))
+        let options = self.lock.naming_this_process();
+        Box::pin(acquire(self.api, options, Policy::default(), pending(), log_interruptions()).err_into())
     }
 }
 
@@ -253,6 +240,7 @@ impl<'a, A: Api> IntoFuture for ElectRequest<'a, A> {
     type IntoFuture = Answer<'a, Leadership<A>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.api.campaign(self.lock))
+        let elected = acquire(self.api, self.lock, Policy::default(), pending(), log_interruptions());
+        Box::pin(elected.map_ok(Leadership::new).err_into())
     }
 }

@@ -16,6 +16,7 @@ use crate::{
     node_and_client::member::{LONG, options},
     support::ports,
 };
+use quorate_client::recipes::acquire::{Policy, acquire};
 
 /// This key is put, and the lock [`TAKEN`] is released, once the state has passed.
 pub const DONE: &str = "done";
@@ -304,9 +305,8 @@ fn streams<S: Store>() -> Vec<Row<S>> {
 fn locks<S: Store>() -> Vec<Row<S>> {
     rows! {
         "lock", Room, |it| { let _lock = it.begin().await.lock(it.key()).await?; };
-        "lock_with lock_until", Room, |it| { let _lock = it.begin().await.lock_with(it.lock()).await?; };
         "try_lock", Room, |it| { it.begin().await.try_lock(it.lock()).await?.map(drop).expect("it is free") };
-        "elect campaign campaign_until", Room, |it| { let _leadership = it.begin().await.elect(it.key()).await?; };
+        "elect", Room, |it| { let _leadership = it.begin().await.elect(it.key()).await?; };
         "release", Quorum, |it| {
             let lock = it.store.lock(it.key()).ttl(LONG).await?;
             it.begin().await;
@@ -325,7 +325,7 @@ fn locks<S: Store>() -> Vec<Row<S>> {
         "lock (queued)", Patience, |it| {
             let lock = LockOptions { ttl: LONG, ..LockOptions::new(TAKEN) };
             let queued = it.is_prepared.clone();
-            let _lock = it.store.lock_until(lock, pending(), |_| queued.cancel()).await?;
+            let _lock = acquire(&it.store, lock, Policy::default(), pending(), |_| queued.cancel()).await?;
         };
     }
 }
@@ -333,7 +333,7 @@ fn locks<S: Store>() -> Vec<Row<S>> {
 fn loops<S: Store>() -> Vec<Row<S>> {
     rows! {
         "ready", Patience, |it| { it.begin().await.ready().await? };
-        "lead lead_until", Patience, |it| { it.begin().await.elect(it.key()).lead(work).await? };
+        "run", Patience, |it| { it.begin().await.elect(it.key()).run(work).await? };
         "run run_until (leading)", Patience, |it| {
             let lead = async |tenure| {
                 it.begin().await;

@@ -18,6 +18,7 @@ use quorate_types::{Error, Revision};
 use rand::{RngExt, seq::IndexedRandom};
 use tokio::task::JoinSet;
 
+use crate::support::locks::WithOptions;
 use crate::support::{SOON, cluster::Cluster, load::connect, random, setting};
 
 const CLIENTS: usize = 6;

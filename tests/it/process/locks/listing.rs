@@ -10,6 +10,7 @@ use quorate_types::{Error, LockKey, LockMode};
 use serde_json::Value;
 
 use crate::process::monitoring::page::Page;
+use crate::support::locks::WithOptions;
 use crate::support::{
     NEVER, SOON,
     cluster::{Cluster, Spec},

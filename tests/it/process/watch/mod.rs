@@ -33,6 +33,7 @@ use quorate_types::{KeyRange, NodeId, Watch, WatchUpdate};
 use tokio::sync::mpsc;
 
 use self::readers::Scale;
+use crate::support::locks::WithOptions;
 use crate::support::{
     SOON,
     cluster::{Cluster, Spec},

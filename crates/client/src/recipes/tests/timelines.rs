@@ -14,7 +14,9 @@ use super::cluster::Cluster;
 use crate::{
     api::KvApi,
     recipes::{
-        KeptLease, LockOptions, Recipes,
+        KeptLease, LockOptions,
+        acquire::{Policy, acquire},
+        candidate,
         queue_watcher::{BlockedBy, QueueWatcher, WatchedEntry},
     },
     requests::ElectRequest,
@@ -37,9 +39,14 @@ async fn play(command: &Command) -> String {
     }
     let cluster = Cluster::new(schedule);
     let outcome = match command.name.as_str() {
-        "lock" => cluster.lock_until(options, sleep(stop), |_| {}).await.map(|_| "the lock"),
+        "lock" => {
+            let options = options.naming_this_process();
+            let acquired = acquire(&cluster, options, Policy::default(), sleep(stop), |_| {}).await;
+            acquired.map(|_| "the lock").map_err(Error::from)
+        }
         "lead" => {
-            let led = cluster.lead_until(options, sleep(stop), async |_| Ok("the work's result")).await;
+            let led =
+                candidate::lead(&cluster, options, sleep(stop), async |_| Ok("the work's result")).await;
             led.map(|output| output.unwrap_or("nothing"))
         }
         other => panic!("{other} is not a command"),
