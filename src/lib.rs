@@ -36,7 +36,7 @@
 //! | write | [`Node::put`], [`Node::delete`], [`Node::txn`], [`Node::update`] |
 //! | store your own types | `Node::typed`, with the feature `serde` |
 //! | stream changes, or keep a local copy | [`Node::watch`], [`Node::mirror`] |
-//! | write code for both a member and a client | [`Store`] |
+//! | write code for both a member and a client | [`Store`], or [`AnyStore`] to choose at run time |
 //! | back up | [`Node::backup`], and `quorate restore` |
 //! | coordinate processes | [`Node::lock`], [`Node::elect`] |
 //! | export metrics and health checks | [`Node::metrics`], [`Node::readyz`], [`Node::livez`] |
@@ -71,7 +71,7 @@ pub use prometheus_client;
 pub use quorate_client::typed;
 #[doc(inline)]
 pub use quorate_client::{
-    BackupAnswer, BackupStream, Client, ClientBuilder, Credentials, GetAnswer, Mirror, ScanAnswer,
+    AnyStore, BackupAnswer, BackupStream, Client, ClientBuilder, Credentials, GetAnswer, Mirror, ScanAnswer,
     ScanStream, Snapshot, Store, TlsFiles, TlsPem,
     api::{AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
     pb::{

@@ -1,6 +1,7 @@
 //! A member's view of its cluster, and changes to the cluster.
 
 use crate::{CallOptions, ChangedMembers, Error, Member, MemberChange, Node, NodeId, Status};
+use quorate_common::task::in_task;
 
 impl Node {
     /// This member's role, position and disk usage. Works without a leader.
@@ -12,7 +13,8 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub async fn status(&self) -> Status {
-        self.inner.in_task(move |node| async move { node.status().await }).await
+        let node = self.inner.clone();
+        in_task(Box::pin(async move { node.status().await })).await
     }
 
     /// The members of the cluster, as seen by this member. A member that does not serve clients has an empty
@@ -85,7 +87,7 @@ impl Node {
         force: bool,
         options: CallOptions,
     ) -> Result<ChangedMembers, Error> {
-        self.inner.call(move |node| async move { node.change_members(change, force, options).await }).await
+        self.embedded.change_members(change, force, options).await
     }
 
     /// Hands leadership to a reachable voter, and returns the id of the new leader. It prefers a voter that
@@ -111,7 +113,7 @@ impl Node {
     /// [`Error::NoLeader`] if no leader is known after `election_timeout_max` or one second, whichever is
     /// longer; the members then elect one.
     pub async fn transfer_leadership(&self) -> Result<NodeId, Error> {
-        self.inner.call(move |node| async move { node.transfer_leadership().await }).await
+        self.embedded.once(|node| node.transfer_leadership()).await
     }
 
     /// Returns whether this member has gone several election timeouts without confirmation from a

@@ -6,6 +6,7 @@ use crate::{
     BackupAnswer, CallOptions, Consistency, Error, LeaseId, LeaseOwner, Node, Revision, Scan, ScanAnswer,
     StateHash,
 };
+use quorate_client::backend::Handle;
 
 impl Node {
     /// Reads a range of any size at one revision: the requested one, or the newest. The header reports
@@ -35,7 +36,7 @@ impl Node {
         consistency: Consistency,
         options: CallOptions,
     ) -> Result<ScanAnswer, Error> {
-        self.inner.call(move |node| async move { node.scan(scan, consistency, options).await }).await
+        self.backend().scan(scan, consistency, options).await
     }
 
     /// Says which user has granted each lease or opened each session. Leases that no user has granted are left out.
@@ -51,7 +52,7 @@ impl Node {
     /// # Errors
     /// The same as for a linearizable read.
     pub async fn lease_owners(&self, options: CallOptions) -> Result<BTreeMap<LeaseId, LeaseOwner>, Error> {
-        self.inner.call(move |node| async move { node.lease_owners(options).await }).await
+        self.embedded.read(Consistency::default(), options, |node, options| node.lease_owners(options)).await
     }
 
     /// Hashes all data that is visible at a revision. 0 means the newest revision that this member
@@ -70,7 +71,7 @@ impl Node {
     /// [`Error::Deadline`] if the request is queued behind other hashes or large reads for longer than
     /// [`Config::default_timeout`](quorate_config::Config::default_timeout).
     pub async fn state_hash(&self, revision: Revision) -> Result<StateHash, Error> {
-        self.inner.call(move |node| async move { node.state_hash(revision).await }).await
+        self.embedded.call(CallOptions::default(), move |node, _| node.state_hash(revision)).await
     }
 
     /// Streams this member's state as a backup file. The backup is taken at a single revision, no older than
@@ -103,7 +104,9 @@ impl Node {
         consistency: Consistency,
         options: CallOptions,
     ) -> Result<BackupAnswer, Error> {
-        self.inner.call(move |node| async move { node.backup(consistency, options).await }).await
+        // Each part gets the whole timeout, however long the start has taken.
+        let whole = options.clone();
+        self.embedded.read(consistency, options, move |node, _| node.backup(consistency, whole.clone())).await
     }
 
     /// Returns the space of deleted and compacted data to the file system, on this member only. The member keeps
@@ -113,6 +116,6 @@ impl Node {
     /// [`Error::NoSpace`] if a copy of the remaining data does not fit on the disk. [`Error::Deadline`] if the work
     /// takes longer than the timeout; it then continues.
     pub async fn defragment(&self, options: CallOptions) -> Result<(), Error> {
-        self.inner.call(move |node| async move { node.defragment(options).await }).await
+        self.embedded.once(|node| node.defragment(options)).await
     }
 }

@@ -10,13 +10,15 @@ mod hooks;
 mod metrics;
 mod probes;
 mod scoped;
-mod traits;
 mod unattended;
+mod users;
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use futures::{FutureExt, future::BoxFuture};
+use quorate_client::backend::{Backend, Handle};
 use quorate_config::Config;
+use quorate_node::Embedded;
 pub use quorate_node::{
     Conflict, ConflictCause, Disks, FreeSpace, LOG_FORMAT, Load, Origin, QueueLoad, RestorePoint,
     RestoredCluster, RevisionLimit, ScheduledBackups, Sickness, SicknessCause, StartCause, StartError,
@@ -51,7 +53,20 @@ pub use self::{metrics::Metrics, probes::Verdict, scoped::ScopedNode};
 /// ```
 #[derive(Clone)]
 pub struct Node {
+    /// The member, whose calls make one attempt. The client port and the probes use it.
     pub(crate) inner: quorate_node::Node,
+    /// The same member, for the calls of the program.
+    embedded: Embedded,
+}
+
+impl Handle for Node {
+    fn backend(&self) -> &dyn Backend {
+        &self.embedded
+    }
+
+    fn shared_backend(&self) -> Arc<dyn Backend> {
+        self.embedded.shared_backend()
+    }
 }
 
 impl fmt::Debug for Node {
@@ -65,12 +80,7 @@ impl fmt::Debug for Node {
 
 impl Node {
     pub(crate) fn new(inner: quorate_node::Node) -> Node {
-        Node { inner: inner.waiting(true) }
-    }
-
-    /// Returns the handle for the APIs and the probes, which report an outage instead of waiting for its end.
-    pub(crate) fn for_apis(&self) -> quorate_node::Node {
-        self.inner.clone().waiting(false)
+        Node { embedded: Embedded::new(inner.clone()), inner }
     }
 
     /// This member's id.
@@ -230,10 +240,10 @@ impl Node {
 
     /// Stops the member, even if the caller stops waiting.
     fn stop(&self, ending: Ending) -> BoxFuture<'static, Result<(), Error>> {
-        let node = self.inner.clone();
+        let Node { inner: node, embedded } = self.clone();
         let stopping = async move {
             if ending == Ending::Leave {
-                node.leave().await?;
+                embedded.leave().await?;
             }
             node.shutdown().await
         };

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::Node;
+use quorate_common::task::in_task;
 
 /// The result of [`Node::readyz`] or [`Node::livez`]. It displays as the text of that page: `ok`, or the list of checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,13 +36,15 @@ impl Node {
     /// # }
     /// ```
     pub async fn readyz(&self) -> Verdict {
-        self.judge(self.for_apis().in_task(|node| async move { quorate_api::readyz(&node).await })).await
+        let node = self.inner.clone();
+        self.judge(in_task(Box::pin(async move { quorate_api::readyz(&node).await }))).await
     }
 
     /// Whether this member runs, by the checks of `/livez`. They do not depend on other members, so restart the process
     /// if they keep failing.
     pub async fn livez(&self) -> Verdict {
-        self.judge(self.for_apis().in_task(|node| async move { quorate_api::livez(&node).await })).await
+        let node = self.inner.clone();
+        self.judge(in_task(Box::pin(async move { quorate_api::livez(&node).await }))).await
     }
 
     async fn judge(&self, checks: impl Future<Output = (bool, String)>) -> Verdict {

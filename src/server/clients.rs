@@ -118,7 +118,7 @@ pub(super) async fn serve_port<IO>(
 {
     let (config, connections) = (node.config(), port.connections.clone());
     let settings = settings(&node, &port);
-    let (services, health) = quorate_api::services(&node.for_apis(), port).await;
+    let (services, health) = quorate_api::services(&node.inner, port).await;
     let follow = health.follow(node.readiness(), node.inner.sickness_changes());
     let stop = CancellationToken::new();
     let mut serving =

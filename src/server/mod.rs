@@ -159,7 +159,7 @@ async fn run_member(
     let node = started.map_err(|failed| ServerError::Start(failed.into()))?;
 
     let port = new_port(&node, tls);
-    pages.report_on(&node.for_apis(), port.clone());
+    pages.report_on(&node.inner, port.clone());
     let served = match bound.map(BoundPort::listen).transpose() {
         Ok(Some(listener)) => {
             let server = Server::start(node.clone(), listener, port, None);
@@ -236,7 +236,7 @@ impl Node {
     fn start_server(&self, listener: Listener, tls: Option<Arc<Acceptor>>) -> Result<Server, ServerError> {
         let (port, probes) = (new_port(self, tls), ProbePort::open(self.config())?);
         if let Some(probes) = &probes {
-            probes.pages.report_on(&self.for_apis(), port.clone());
+            probes.pages.report_on(&self.inner, port.clone());
         }
 
         self.inner.expect_clients();

@@ -325,7 +325,7 @@ impl fmt::Debug for Cluster {
 /// Whether a member is the leader, and a quorum confirms that.
 async fn leads(node: &Node) -> bool {
     let status = node.status().await;
-    let node = node.for_apis();
+    let node = node.inner.clone();
     let proof = node.get("/").route(Route::Leader).timeout(PROOF_TIME);
     status.role == MemberRole::Leader && status.ready && proof.await.is_ok()
 }

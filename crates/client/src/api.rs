@@ -1,26 +1,17 @@
 //! The operations that [`Client`](crate::Client) and the embedded `quorate::Node` have in common.
 //! Code that is generic over these traits, such as [`recipes`](crate::recipes), runs on both.
 
-use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
+use std::future::Future;
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt, future::BoxFuture, stream};
 use quorate_types::{
     AuthChange, AuthStatus, CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Granted, KeptAlive,
     KeyValue, LeaseId, LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Role, Txn,
-    TxnResult, User, Watch, WatchUpdate, WriteAnswer,
-};
-use tokio::sync::Notify;
-
-use crate::{
-    abandoned::Abandoned,
-    env::{Env, Moment},
-    holders::Holders,
-    turns::Turns,
+    TxnResult, User, Watch, WriteAnswer,
 };
 
-/// The timeout of a call, unless the call or the client sets another.
-pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+pub use crate::streams::WatchStream;
+use crate::{backend::Handle, env::Env};
 
 /// The future returned by a call.
 pub trait AsyncResult<T>: Future<Output = Result<T, Error>> + Send {}
@@ -273,22 +264,6 @@ pub trait AuthApi: Send + Sync {
     fn roles(&self, options: CallOptions) -> impl AsyncResult<Vec<String>>;
 }
 
-/// A stream of watch updates. The stream ends after the first error.
-///
-/// ```no_run
-/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// use futures::TryStreamExt;
-/// # use quorate_client as quorate;
-/// use quorate::WatchStream;
-///
-/// let mut updates: WatchStream = store.watch("config").await?;
-/// while let Some(update) = updates.try_next().await? {
-///     println!("{update:?}");
-/// }
-/// # Ok(()) }
-/// ```
-pub type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchUpdate, Error>> + Send>>;
-
 /// Watch operations.
 ///
 /// ```
@@ -325,136 +300,88 @@ pub trait WatchApi: Send + Sync {
     fn watch_with(&self, watch: Watch) -> impl AsyncResult<WatchStream>;
 }
 
-/// Builds the result of [`WatchApi::watch_with`] from a watch's first update and the later ones. The client
-/// and the node both use it, so that they report each error in the same place.
-#[doc(hidden)]
-pub fn started_watch(first: Result<WatchUpdate, Error>, rest: WatchStream) -> Result<WatchStream, Error> {
-    match first {
-        Ok(created) => Ok(stream::iter([Ok(created)]).chain(rest).boxed()),
-        Err(compacted @ Error::Compacted { .. }) => Ok(stream::iter([Err(compacted)]).boxed()),
-        Err(error) => Err(error),
-    }
-}
-
 /// The combined key-value, lease and watch API on which locks and elections are built.
-pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
+pub trait Api: KvApi + LeaseApi + WatchApi + Handle {
     /// Returns the environment. Its clock must keep running while the machine is suspended, because lock
     /// holders rely on it.
-    fn env(&self) -> &Env;
+    fn env(&self) -> &Env {
+        self.backend().env()
+    }
 
     /// The maximum number of permits per lock (`limits.lock_permits_max`).
-    fn lock_permits_max(&self) -> u32;
+    fn lock_permits_max(&self) -> u32 {
+        self.backend().lock_permits_max()
+    }
 
     /// Whether calls fail over to another member when one stops. True for a client; false for an embedded
     /// node, which stops with its member.
-    fn fails_over(&self) -> bool;
-
-    /// Returns the state that all requests of this handle share.
-    #[doc(hidden)]
-    fn internals(&self) -> Internals<'_> {
-        Internals::default()
-    }
-
-    /// Returns a client with the same settings that has not bound itself to a cluster yet.
-    #[doc(hidden)]
-    fn unbound(&self) -> Option<Self> {
-        None
+    fn fails_over(&self) -> bool {
+        self.backend().fails_over()
     }
 }
 
-/// The state that the requests of one client or embedded member share.
-#[doc(hidden)]
-#[derive(Clone, Copy)]
-pub struct Internals<'a> {
-    /// The timeout of a call that sets none.
-    pub default_timeout: Duration,
-    /// The longest timeout that a call gets.
-    pub timeout_max: Duration,
-    /// The leases that an embedded member ends when it shuts down.
-    pub holders: Option<&'a Holders>,
-    /// The queues in which the updates of one key wait for each other.
-    pub update_turns: Option<&'a Turns>,
-    /// The leases of locks that could not be revoked.
-    pub abandoned_leases: Option<&'a Abandoned>,
-    /// The steps of those requests that differ between a client and a member.
-    pub hooks: &'a dyn Hooks,
-}
+impl<H: Handle> Api for H {}
 
-impl Internals<'_> {
-    /// The time that a call gets if it asks for `timeout`. Requests that make several calls share it among them.
-    pub fn timeout(self, timeout: Option<Duration>) -> Duration {
-        timeout.unwrap_or(self.default_timeout).min(self.timeout_max)
-    }
-}
-
-impl Default for Internals<'_> {
-    fn default() -> Self {
-        Internals {
-            default_timeout: DEFAULT_TIMEOUT,
-            timeout_max: Duration::MAX,
-            holders: None,
-            update_turns: None,
-            abandoned_leases: None,
-            hooks: &NoHooks,
-        }
-    }
-}
-
-/// The steps of locks, mirrors, updates and `ready` that a client and a member each do in their own way.
-#[doc(hidden)]
-pub trait Hooks: Sync {
-    /// The part of an [`Error::Overloaded`]'s `retry_after` that locks and elections must wait for.
-    fn required_backoff(&self, retry_after: Duration) -> Duration {
-        retry_after
-    }
-
-    /// Returns a wait for the other writers that keep losing at `key`, if this store knows of any.
-    fn wait_for_contenders(&self, _key: &Bytes) -> Option<BoxFuture<'static, ()>> {
-        None
-    }
-
-    /// Starts a watch that also reports its progress whenever `prompt` is notified, if this store has such watches.
-    fn watch_prompted(
+impl<H: Handle> KvApi for H {
+    fn range_with(
         &self,
-        _watch: &Watch,
-        _prompt: Arc<Notify>,
-    ) -> Option<BoxFuture<'_, Result<WatchStream, Error>>> {
-        None
+        range: Range,
+        at: Consistency,
+        options: CallOptions,
+    ) -> impl AsyncResult<RangeAnswer> {
+        self.backend().range_with(range, at, options)
     }
 
-    /// Renews a lease together with others, at the latest `within` this time, if that saves this store any work. The
-    /// result has the moment before the renewal was sent.
-    fn renew_with_others(
+    fn put_with(&self, put: Put, options: CallOptions) -> impl AsyncResult<WriteAnswer<Option<KeyValue>>> {
+        self.backend().put_with(put, options)
+    }
+
+    fn delete_with(
         &self,
-        _lease: LeaseId,
-        _within: Duration,
-        _timeout: Duration,
-    ) -> Option<BoxFuture<'_, (Moment, Result<KeptAlive, Error>)>> {
-        None
+        delete: Delete,
+        options: CallOptions,
+    ) -> impl AsyncResult<WriteAnswer<DeleteResult>> {
+        self.backend().delete_with(delete, options)
     }
 
-    /// Returns a wait for the end of the outage or for the caller's turn to try, if this store knows of an outage.
-    fn turn_in_outage(&self) -> Option<BoxFuture<'_, ()>> {
-        None
+    fn txn_with(&self, txn: Txn, options: CallOptions) -> impl AsyncResult<WriteAnswer<TxnResult>> {
+        self.backend().txn_with(txn, options)
     }
 
-    /// Completes a `ready` request whose read has succeeded. Returns false if the request must wait longer.
-    fn confirm_ready(&self) -> bool {
-        true
-    }
-
-    /// Grants a lease with an id of the caller's choice, and runs a transaction that uses it, in one round of
-    /// replication. After a refusal, make the two writes separately, which gives each its own error.
-    fn leased_txn(
-        &self,
-        _grant: Grant,
-        _txn: Txn,
-        _timeout: Option<Duration>,
-    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
-        Box::pin(async { Err(Error::Protocol("a lease must be granted before it is used".into())) })
+    fn compact(&self, revision: Revision, options: CallOptions) -> impl AsyncResult<WriteAnswer<()>> {
+        self.backend().compact(revision, options)
     }
 }
 
-struct NoHooks;
+impl<H: Handle> LeaseApi for H {
+    fn grant(&self, grant: Grant, options: CallOptions) -> impl AsyncResult<WriteAnswer<Granted>> {
+        self.backend().grant(grant, options)
+    }
 
-impl Hooks for NoHooks {}
+    fn revoke(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<WriteAnswer<Revoked>> {
+        self.backend().revoke(lease, options)
+    }
+
+    fn keep_alive(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<KeptAlive> {
+        self.backend().keep_alive(lease, options)
+    }
+
+    fn time_to_live(
+        &self,
+        lease: LeaseId,
+        after: Option<Bytes>,
+        options: CallOptions,
+    ) -> impl AsyncResult<LeaseInfo> {
+        self.backend().time_to_live(lease, after, options)
+    }
+
+    fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList> {
+        self.backend().leases(after, limit, options)
+    }
+}
+
+impl<H: Handle> WatchApi for H {
+    fn watch_with(&self, watch: Watch) -> impl AsyncResult<WatchStream> {
+        self.backend().watch_with(watch, None)
+    }
+}

@@ -27,27 +27,30 @@
 
 // A module uses only the modules below it, also within a folder. `tests/it/tidy/layers.rs` has the order, and checks it.
 //
-// 1. The whole client: `Client` and its methods. `requests` builds the calls, and `rpc` and `watch` send them. `call`
+// 1. The whole client: `Client` and its methods. `requests` builds the calls, and `remote` hands them to `rpc` and `watch`. `call`
 //    has the retry loop, hedges, logins and exactly-once writes.
 // 2. The *parts* of a client, none of which knows the `Client`. `connection` is one connection to a member. The lower
 //    modules of `call`, such as `retry`, `breaker` and `routing`, decide when to try again, and at which member.
 // 3. What is built on any store, so that it also runs on an embedded node: `recipes` (locks and elections) and `mirror`.
-// 4. What every store has: the traits of `api`, and `any_store`, which hides a store's type. `env`, `tls` and `pb` come
+// 4. What every store has: its `backend`, and the traits of `api` on top of that. `env`, `tls` and `pb` come
 //    from `quorate-common`, because members use them too.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-#[doc(hidden)]
-pub mod abandoned;
+mod abandoned;
 mod any_store;
 pub mod api;
+#[doc(hidden)]
+pub mod backend;
 mod call;
 mod connection;
 mod credentials;
 mod holders;
 mod mirror;
 pub mod recipes;
+mod remote;
 pub mod requests;
 mod rpc;
+mod streams;
 mod turns;
 mod variables;
 mod watch;
@@ -61,10 +64,10 @@ use std::{
     time::Duration,
 };
 
-use futures::{FutureExt, future::BoxFuture};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
+pub use self::any_store::AnyStore;
 #[doc(inline)]
 pub use self::api::{AuthApi, KvApi, LeaseApi, WatchApi, WatchStream};
 #[doc(hidden)]
@@ -82,7 +85,7 @@ pub use self::requests::{
     ttl_put::{TtlPut, put_with_ttl},
 };
 pub use self::rpc::backup::{BackupAnswer, BackupStream};
-pub use self::rpc::scan::{ScanAnswer, ScanStream};
+pub use self::streams::{ScanAnswer, ScanStream};
 #[doc(inline)]
 pub use self::tls::{TlsFiles, TlsPem};
 pub use bytes::Bytes;
@@ -94,12 +97,12 @@ pub use quorate_types::*;
 
 use self::{
     abandoned::Abandoned,
-    api::DEFAULT_TIMEOUT,
+    backend::DEFAULT_TIMEOUT,
     call::{
         login::Tokens, outage::Outage, retry::RetryBudget, routing::ClusterView, session::Sessions,
         srv::SrvRecords, uploads::Uploads,
     },
-    env::{Env, Moment, Net, srv_name},
+    env::{Env, Net, srv_name},
     rpc::renewals::Renewals,
     tls::TlsNet,
     turns::Turns,
@@ -428,80 +431,6 @@ impl Client {
 
     fn view(&self) -> MutexGuard<'_, ClusterView> {
         self.inner.view.lock()
-    }
-}
-
-impl api::Api for Client {
-    fn env(&self) -> &Env {
-        &self.inner.settings.env
-    }
-
-    /// Returns the default, because a client does not know how the members are configured.
-    fn lock_permits_max(&self) -> u32 {
-        Limits::default().lock_permits_max
-    }
-
-    fn fails_over(&self) -> bool {
-        true
-    }
-
-    fn internals(&self) -> api::Internals<'_> {
-        api::Internals {
-            default_timeout: self.inner.settings.timeout,
-            update_turns: Some(&self.inner.update_turns),
-            abandoned_leases: Some(&self.inner.abandoned),
-            hooks: self,
-            ..Default::default()
-        }
-    }
-
-    fn unbound(&self) -> Option<Client> {
-        self.inner.settings.clone().build().ok()
-    }
-}
-
-#[doc(hidden)]
-impl api::Hooks for Client {
-    /// Leaves out the backoff that only a circuit breaker asks for: the retry can use another member.
-    fn required_backoff(&self, retry_after: Duration) -> Duration {
-        retry_after.min(self.view().backoff_left(Instant::now()))
-    }
-
-    fn watch_prompted(
-        &self,
-        watch: &Watch,
-        prompt: Arc<Notify>,
-    ) -> Option<BoxFuture<'_, Result<WatchStream, Error>>> {
-        Some(self.start_watch(watch.clone(), prompt))
-    }
-
-    fn leased_txn(
-        &self,
-        grant: Grant,
-        txn: Txn,
-        timeout: Option<Duration>,
-    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
-        self.send_leased_txn(grant, txn, CallOptions { timeout, ..CallOptions::default() })
-    }
-
-    fn renew_with_others(
-        &self,
-        lease: LeaseId,
-        within: Duration,
-        timeout: Duration,
-    ) -> Option<BoxFuture<'_, (Moment, Result<KeptAlive, Error>)>> {
-        Some(Box::pin(self.renew_in_batch(lease, within, timeout)))
-    }
-
-    fn turn_in_outage(&self) -> Option<BoxFuture<'_, ()>> {
-        let outage = &self.inner.outage;
-        outage.is_on().then(|| outage.turn().boxed())
-    }
-
-    /// Refills the retry budget. The wait may have spent it, and the first calls could then not fail over.
-    fn confirm_ready(&self) -> bool {
-        self.inner.budget.refill();
-        true
     }
 }
 

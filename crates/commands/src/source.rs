@@ -1,10 +1,7 @@
 //! The part of a command's context that calls the cluster. The console has one too, and so shares the commands' code.
 
 use bytes::Bytes;
-use quorate_client::{
-    Client,
-    api::{Api, KvApi},
-};
+use quorate_client::{Client, api::KvApi, backend::Handle};
 use quorate_types::{CallOptions, Consistency, Error, Header, KeyRange, Range, Revision};
 
 /// A client, with the options of its calls.
@@ -17,7 +14,7 @@ pub struct Source {
 impl From<Client> for Source {
     fn from(client: Client) -> Source {
         // A replay of the history gives up on a member that is stuck only if the options have a timeout.
-        let timeout = Some(client.internals().timeout(None));
+        let timeout = Some(client.backend().timeout(None));
         Source { client, options: CallOptions { timeout, ..CallOptions::default() } }
     }
 }

@@ -10,7 +10,7 @@ use quorate_types::{CallOptions, ClusterId, Error};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::{
-    call::{Call, Origin},
+    call::{Call, Origin, Patience},
     lifecycle::Lifecycle,
 };
 
@@ -30,7 +30,7 @@ pub struct Base {
 
 impl Base {
     pub fn begin(&self, options: CallOptions, origin: Origin) -> Call {
-        Call::begin(options, origin, &self.config, &self.env)
+        Call::begin(options, origin, Patience::of(origin), &self.config, &self.env)
     }
 
     /// Begins a call that the member makes by itself.

@@ -2,7 +2,7 @@
 
 use std::{future::Future, sync::Arc, time::Duration};
 
-use futures::{FutureExt, future::BoxFuture};
+use futures::FutureExt;
 use quorate_common::{
     end::End,
     env::{Env, Moment},
@@ -34,12 +34,6 @@ pub async fn cooperate() {
     }
 }
 
-/// Hides the type of a request's future, so that only this crate compiles it. `Box::pin` alone keeps the type if the
-/// method returns `impl Future`.
-pub fn boxed<'a, T>(request: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T> {
-    Box::pin(request)
-}
-
 /// Refuses a consistency that the gRPC API refuses, so that a program gets the same answer from a client.
 pub fn check_consistency(consistency: Consistency) -> Result<(), Error> {
     Consistency::try_from(v1::Consistency::from(consistency)).map(drop)
@@ -63,18 +57,6 @@ pub enum Origin {
 }
 
 impl Origin {
-    /// Whether its calls wait at an overloaded member, instead of being refused. etcd's clients do not retry a refusal.
-    /// Other gRPC clients expect the rest of a burst to wait, as it does behind HTTP/2's limit on calls.
-    fn queues_when_overloaded(self) -> bool {
-        matches!(self, Origin::EtcdClient(_) | Origin::Burst(_))
-    }
-
-    /// Whether its calls are refused at a member that has long been without a leader, so that it tries another one. The
-    /// embedding program has no other member, and etcd's clients do not repeat a refused write.
-    pub fn fails_over(self) -> bool {
-        matches!(self, Origin::Client(_) | Origin::Burst(_))
-    }
-
     /// The number of the client's connection to this member, or 0 if there is none.
     pub fn client(self) -> u64 {
         if let Origin::Client(number) | Origin::Burst(number) | Origin::EtcdClient(number) = self {
@@ -85,28 +67,55 @@ impl Origin {
     }
 }
 
-/// What a caller does when this member cannot serve it well.
+/// What a call puts up with when this member cannot serve it well. The handle through which it arrives decides that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Patience {
-    /// It has no other member, so its calls wait out an overload or an outage until their deadline. Only the
-    /// embedding program does.
-    Waits,
-    /// It wants an outage reported, but prefers a slow response to a refusal: a probe, a member, or a client in a
-    /// lock's queue.
-    Stays,
-    /// It asks another member, so a sick member refuses its reads.
-    FailsOver,
+pub struct Patience {
+    pub for_leader: LeaderWait,
+    pub for_sickness: SickMember,
+    /// Whether the call waits at an overloaded member, instead of being refused.
+    pub queues: bool,
+}
+
+/// How long a call waits for a leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaderWait {
+    /// The call fails after one attempt.
+    None,
+    /// A few elections from the start of the outage, so that a client soon asks another member.
+    FromOutage,
+    /// A few elections from the start of the call.
+    FromCall,
+}
+
+/// Whether a sick follower serves a read that has to wait for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SickMember {
+    Refuses,
+    ServesUnlessStuck,
+    Serves,
 }
 
 impl Patience {
-    /// Whether the caller's calls wait out an overload or an outage.
-    pub fn waits(self) -> bool {
-        self == Patience::Waits
+    /// For the member's own calls, and for probes. They have no other member to ask.
+    pub const OWN: Patience =
+        Patience { for_leader: LeaderWait::FromCall, for_sickness: SickMember::Serves, queues: false };
+
+    /// etcd's clients do not repeat a refused call. Other gRPC clients expect the rest of a burst to wait, as it does
+    /// behind HTTP/2's limit on calls.
+    pub fn of(origin: Origin) -> Patience {
+        let (for_leader, for_sickness, queues) = match origin {
+            Origin::Program => return Patience::OWN,
+            Origin::Client(_) => (LeaderWait::FromOutage, SickMember::Refuses, false),
+            Origin::Burst(_) => (LeaderWait::FromOutage, SickMember::Refuses, true),
+            Origin::EtcdClient(_) => (LeaderWait::FromCall, SickMember::Refuses, true),
+            Origin::Peer { .. } => (LeaderWait::FromCall, SickMember::ServesUnlessStuck, false),
+        };
+        Patience { for_leader, for_sickness, queues }
     }
 
     /// Returns the patience for a call that must stay at this member.
     pub fn without_failover(self) -> Patience {
-        if self == Patience::FailsOver { Patience::Stays } else { self }
+        Patience { for_sickness: self.for_sickness.max(SickMember::ServesUnlessStuck), ..self }
     }
 }
 
@@ -129,7 +138,13 @@ pub struct Call {
 }
 
 impl Call {
-    pub fn begin(options: CallOptions, origin: Origin, config: &Config, env: &Env) -> Call {
+    pub fn begin(
+        options: CallOptions,
+        origin: Origin,
+        patience: Patience,
+        config: &Config,
+        env: &Env,
+    ) -> Call {
         let timeout = options.timeout.unwrap_or(config.default_timeout).min(config.timeout_max);
         let queue_time_max = if options.timeout.is_some() { timeout } else { config.timeout_max };
         let now = Instant::now();
@@ -139,8 +154,8 @@ impl Call {
             deadline: now + timeout,
             origin,
             caller: Caller::Trusted,
-            patience: Patience::Stays,
-            queues_until: origin.queues_when_overloaded().then(|| now + queue_time_max),
+            patience,
+            queues_until: patience.queues.then(|| now + queue_time_max),
             permit: None,
             end: None,
         }
@@ -149,6 +164,15 @@ impl Call {
     /// The time until the deadline.
     pub fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// Returns the options for a step that belongs to this call, and gets its remaining time.
+    pub fn step_options(&self) -> CallOptions {
+        CallOptions {
+            timeout: Some(self.left()),
+            request_id: Some(self.request_id.clone()),
+            ..CallOptions::default()
+        }
     }
 
     /// Gives a call its `timeout` again after it has queued, but not beyond `queues_until`.

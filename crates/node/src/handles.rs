@@ -34,9 +34,9 @@ use crate::{
     admission::Admission,
     applied::{ApplyProgress, Positions},
     base::Base,
-    contention::Contention,
     data_dir::{crash_recovery::RecoveredState, identity_file::IdentityFile},
     deadlines::Deadlines,
+    embedded::contention::Contention,
     ticker::Ticker,
 };
 

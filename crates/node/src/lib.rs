@@ -3,8 +3,8 @@
 //! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
 //!
 //! A [`Node`] connects Raft (`quorate-raft`), the data (`quorate-store`) and the watches (`quorate-watch`). It
-//! decodes no client's messages. `quorate-api` and an embedding application call the same methods, so both get the
-//! same guarantees. The methods in `requests::etcd` add the writes whose rules differ in etcd's API.
+//! decodes no client's messages. `quorate-api` calls its methods for clients, and [`Embedded`] for an embedding program, so both
+//! get the same guarantees. The methods in `requests::etcd` add the writes whose rules differ in etcd's API.
 //!
 //! # Writes
 //!
@@ -42,7 +42,7 @@
 //!
 //! A module uses only the modules below it. `tests/it/tidy/layers.rs` has the order, and checks it.
 //!
-//! 1. The whole member: [`Node`], its `requests`, and `start`.
+//! 1. The whole member: [`Node`], its `requests`, and `start`. `embedded` repeats requests for an embedding program.
 //! 2. The *parts*, such as `write`, `read` and `leases`. Each has private fields, and a constructor that adds its
 //!    background tasks. No part knows the `Node`.
 //! 3. What the parts share: the `handles` to the log, the state and the peers, and the context of a `call`.
@@ -51,11 +51,11 @@
 //!
 //! | to follow | start at |
 //! |---|---|
-//! | a read | `requests::kv`, then `read` (how each consistency level is proved) |
+//! | a read | `requests::range`, then `read` (how each consistency level is proved) |
 //! | a write | `requests::write` (validation and admission), then `write` (the proposal, here or at the leader) |
-//! | a write of the embedding program, during a failover | `requests::exactly_once` |
+//! | a call of the embedding program, during a failover | `embedded` |
 //! | a transaction that only reads, or a write with a large answer | `requests::txn` |
-//! | a call on a member that starts, has no leader or has ended | `requests::state` |
+//! | a call on a member that stands aside or has ended | `requests::state` |
 //! | startup | `start`, then `data_dir` (a restart, a restore) |
 //! | a new cluster, a new member, a wiped disk, a copy, or two clusters on one list | `identity` |
 //! | who leads, and a leadership transfer | `leader` |
@@ -79,10 +79,10 @@ mod backup;
 mod base;
 mod call;
 mod capacity;
-mod contention;
 mod data_dir;
 mod deadlines;
 mod divergence;
+mod embedded;
 mod fitness;
 mod handles;
 mod health;
@@ -110,21 +110,9 @@ mod write;
 use std::{
     future::Future,
     sync::{Arc, Weak},
-    time::Duration,
 };
 
-use bytes::Bytes;
-use futures::future::BoxFuture;
 use quorate_audit::{AuditLog, AuditedCall};
-use quorate_client::{
-    abandoned::Abandoned,
-    api::{Api, Hooks, Internals, KvApi, LeaseApi, WatchStream},
-    recipes::Holders,
-    requests::Turns,
-    session::Sessions,
-    uploads::Uploads,
-};
-use quorate_common::env::Env;
 use quorate_config::Config;
 use quorate_raft::{
     health::Health, log_store::LogStore, members::Members, peer_clients::PeerClients, peers::Peers,
@@ -133,14 +121,9 @@ use quorate_raft::{
 use quorate_store::state::{Caller, StateReader, View};
 use quorate_telemetry::error;
 use quorate_transport::{Acceptor, Connections};
-use quorate_types::{
-    CallOptions, ClusterId, Error, Grant, Header, Limits, NodeId, Txn, TxnResult, Watch, WriteAnswer,
-};
+use quorate_types::{CallOptions, ClusterId, Error, Header, Limits, NodeId};
 use quorate_watch::Hub;
-use tokio::{
-    runtime::Handle,
-    sync::{Notify, watch},
-};
+use tokio::{runtime::Handle, sync::watch};
 use tokio_util::sync::CancellationToken;
 
 pub use self::admission::{Load, QueueLoad};
@@ -157,6 +140,7 @@ pub use self::data_dir::sandbox::explain_tls;
 pub use self::data_dir::set_aside::set_aside;
 pub use self::data_dir::settings::admit;
 pub use self::data_dir::stores::{Disks, FreeSpace, Stores};
+pub use self::embedded::Embedded;
 pub use self::leader::distance::TimeoutAdvice;
 pub use self::listeners::warn_about_plaintext;
 pub use self::lock_calls::OnFailure;
@@ -177,9 +161,9 @@ use self::{
     base::Base,
     call::{Call, Patience},
     capacity::Capacity,
-    contention::Contention,
     data_dir::identity_file::IdentityFile,
     divergence::Comparison,
+    embedded::ProgramState,
     health::Monitor,
     identity::monitor::IdentityMonitor,
     leader::LeaderTracker,
@@ -239,13 +223,7 @@ struct Inner {
     identity: Arc<IdentityFile>,
     audit_log: Option<Arc<AuditLog>>,
 
-    // The session, the leases and the updates of the embedding program.
-    sessions: Sessions,
-    uploads: Uploads,
-    holders: Arc<Holders>,
-    update_turns: Turns,
-    abandoned: Abandoned,
-    contention: Arc<Contention>,
+    program: ProgramState,
 
     logins: Logins,
     /// The tokens from logins on any member that clients have presented here.
@@ -269,13 +247,13 @@ impl WeakNode {
 }
 
 impl Node {
-    /// Returns a handle for the embedding program or the member itself.
+    /// Returns a handle for the member itself.
     fn trusted(inner: Arc<Inner>) -> Node {
         Node {
             inner,
             origin: Origin::Program,
             caller: Caller::Trusted,
-            patience: Patience::Stays,
+            patience: Patience::OWN,
             audited: None,
         }
     }
@@ -291,13 +269,7 @@ impl Node {
 
     /// Returns a handle for the requests of one client, which get its permissions and its fair share.
     pub fn on_behalf_of(&self, origin: Origin, caller: Caller) -> Node {
-        Node { inner: self.inner.clone(), origin, caller, patience: Patience::FailsOver, audited: None }
-    }
-
-    /// Sets whether this handle's calls wait where a client would retry. Those of the embedding program do, and probes do not.
-    pub fn waiting(mut self, waits: bool) -> Node {
-        self.patience = if waits { Patience::Waits } else { Patience::Stays };
-        self
+        Node { inner: self.inner.clone(), origin, caller, patience: Patience::of(origin), audited: None }
     }
 
     /// Makes the audit log attribute this handle's requests to a client's call.
@@ -311,14 +283,9 @@ impl Node {
     }
 
     fn begin(&self, options: CallOptions) -> Call {
-        let mut call = self.inner.base.begin(options, self.origin);
-        call.caller = self.caller.clone();
-        call.patience = self.patience;
-        call.end = Some(self.inner.base.lifecycle.end().clone());
-        if self.patience.waits() {
-            call.queues_until = Some(call.deadline);
-        }
-        call
+        let base = &self.inner.base;
+        let call = Call::begin(options, self.origin, self.patience, &base.config, &base.env);
+        Call { caller: self.caller.clone(), end: Some(base.lifecycle.end().clone()), ..call }
     }
 
     /// This member's id.
@@ -374,106 +341,6 @@ impl Node {
 
 // The request methods: `get`, `put`, `txn`, `lock`, `watch` and the others.
 quorate_client::request_methods!(Node);
-
-impl Api for Node {
-    fn env(&self) -> &Env {
-        &self.inner.base.env
-    }
-
-    fn lock_permits_max(&self) -> u32 {
-        self.inner.base.config.limits.lock_permits_max
-    }
-
-    fn fails_over(&self) -> bool {
-        false
-    }
-
-    fn internals(&self) -> Internals<'_> {
-        Internals {
-            default_timeout: self.config().default_timeout,
-            timeout_max: self.config().timeout_max,
-            holders: (self.origin == Origin::Program).then_some(&*self.inner.holders),
-            update_turns: Some(&self.inner.update_turns),
-            abandoned_leases: Some(&self.inner.abandoned),
-            hooks: self,
-        }
-    }
-}
-
-impl Hooks for Node {
-    fn wait_for_contenders(&self, key: &Bytes) -> Option<BoxFuture<'static, ()>> {
-        self.inner.contention.wait_for(key)
-    }
-
-    fn watch_prompted(
-        &self,
-        watch: &Watch,
-        prompt: Arc<Notify>,
-    ) -> Option<BoxFuture<'_, Result<WatchStream, Error>>> {
-        Some(self.start_prompted_watch(watch.clone(), prompt))
-    }
-
-    fn confirm_ready(&self) -> bool {
-        self.inner.base.lifecycle.is_ready()
-    }
-
-    fn leased_txn(
-        &self,
-        grant: Grant,
-        txn: Txn,
-        timeout: Option<Duration>,
-    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
-        let options = CallOptions { timeout, ..CallOptions::default() };
-        if !self.patience.waits() {
-            return self.grant_and_txn(grant, options.clone(), txn, options);
-        }
-
-        // Like every write of the embedding program, it goes on while the program does not poll it.
-        self.call(|node| async move { node.grant_and_txn(grant, options.clone(), txn, options).await })
-    }
-}
-
-impl Node {
-    /// Grants a lease, and runs a transaction that uses it. On the leader, both share one round of replication.
-    ///
-    /// # Errors
-    /// Any error from either write. If the transaction is refused, the lease is revoked.
-    pub fn grant_and_txn(
-        &self,
-        grant: Grant,
-        grant_options: CallOptions,
-        txn: Txn,
-        txn_options: CallOptions,
-    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
-        Box::pin(async move {
-            let may_have_copies = txn_options.session.is_some();
-            let (grant, txn) = (self.grant(grant, grant_options), self.txn_with(txn, txn_options));
-            let (granted, answer) = if self.inner.leadership.leads() {
-                // The grant is polled first, so it enters the log first. If it fails, so does a put with its lease.
-                tokio::join!(biased; grant, txn)
-            } else {
-                // Two writes that are forwarded at once can reach the leader in either order.
-                (Ok(grant.await?), txn.await)
-            };
-
-            // Another copy of this request may have succeeded, unless the refusal holds for all of them.
-            let is_unused = |error: &Error| {
-                if may_have_copies {
-                    error.is_final_refusal()
-                } else {
-                    !error.retryable() && !error.is_inconclusive()
-                }
-            };
-            if let (Ok(granted), Err(error)) = (granted, &answer)
-                && is_unused(error)
-            {
-                // If this fails too, the lease expires.
-                let _ = self.revoke(granted.result.id, CallOptions::default()).await;
-            }
-            answer
-        })
-    }
-}
 
 impl Inner {
     fn header(&self, request_id: String, view: &View) -> Header {

@@ -105,7 +105,7 @@ impl Inner {
             self.base.config.shutdown_timeout
         };
 
-        let leases = self.holders.dismiss(Instant::now() + timeout / HOLDERS_FRACTION).await;
+        let leases = self.program.holders.dismiss(Instant::now() + timeout / HOLDERS_FRACTION).await;
         if leases == 0 || timeout.is_zero() {
             return;
         }

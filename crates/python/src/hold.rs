@@ -6,14 +6,13 @@ use std::{sync::Arc, time::Duration};
 use futures::{FutureExt, future::BoxFuture};
 use pyo3::prelude::*;
 use quorate::{
-    Bytes, CallOptions, Error, Guard, LeaseId, Loss,
+    AnyStore, Bytes, CallOptions, Error, Guard, LeaseId, Loss,
     recipes::{
         KeptLease, LockOptions,
         acquire::{Miss, Policy, acquire, log_interruptions},
     },
-    requests::RegisterRequest,
 };
-use quorate_client::api::Api;
+use quorate_client::backend::Handle;
 use tokio::{
     sync::{Notify, watch},
     time::timeout,
@@ -164,7 +163,7 @@ pub struct Keeper {
 impl Keeper {
     pub async fn lock(
         self,
-        api: impl Api,
+        api: AnyStore,
         options: LockOptions,
         through_outages: bool,
     ) -> Result<(), CallError> {
@@ -185,14 +184,14 @@ impl Keeper {
 
         // An outage can cost many locks at once, so their releases take turns. A lock that gets none is revoked later.
         if let Some(Loss::NotRenewed(Some(error))) = lock.tenure().loss()
-            && let Some(turn) = api.internals().hooks.turn_in_outage()
+            && let Some(turn) = api.backend().turn_in_outage()
         {
-            tokio::time::timeout(api.internals().timeout(None), turn).await.map_err(|_| error)?;
+            tokio::time::timeout(api.backend().timeout(None), turn).await.map_err(|_| error)?;
         }
         Ok(self.unless_failed(lock.release()).await??)
     }
 
-    pub async fn lease(self, api: impl Api, ttl: Duration) -> Result<(), CallError> {
+    pub async fn lease(self, api: AnyStore, ttl: Duration) -> Result<(), CallError> {
         let granting = KeptLease::grant(&api, ttl, CallOptions::default());
         let lease = Arc::new(self.unless_failed(granting).await??);
         lease.hold().await?;
@@ -208,13 +207,13 @@ impl Keeper {
 
     pub async fn register(
         self,
-        api: impl Api,
+        api: AnyStore,
         key: Bytes,
         value: Bytes,
         ttl: Duration,
         timeout: Option<Duration>,
     ) -> Result<(), CallError> {
-        let mut request = RegisterRequest::new(&api, key, value).ttl(ttl);
+        let mut request = api.register(key, value).ttl(ttl);
         if let Some(timeout) = timeout {
             request = request.timeout(timeout);
         }

@@ -1,4 +1,4 @@
-//! The requests, each written once for a client and a member.
+//! The requests of a client or a member.
 
 use std::{
     io, mem,
@@ -11,13 +11,13 @@ use futures::{FutureExt, StreamExt, TryStreamExt, future::ready, stream};
 use parking_lot::Mutex;
 use pyo3::prelude::*;
 use quorate::{
-    Bytes, CallOptions, Client, ClientBuilder, ClusterId, Compare, Consistency, Credentials, Delete, Error,
-    GetAnswer, Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Member, Metrics, Node, Op, Put, Range,
-    Revision, Scan, ScanAnswer, TlsFiles, Txn, WatchStream, WatchUpdate,
+    AnyStore, Bytes, CallOptions, Client, ClientBuilder, ClusterId, Compare, Consistency, Credentials,
+    Delete, Error, GetAnswer, Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Member, Metrics, Node, Op,
+    Put, Range, Revision, Scan, ScanAnswer, TlsFiles, Txn, WatchStream, WatchUpdate,
     recipes::{LockOptions, Recipes, election, leave},
-    requests::{PutRequest, WatchRequest},
+    requests::PutRequest,
 };
-use quorate_client::{api::Api, text_file};
+use quorate_client::{api::Api, backend::Handle, text_file};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -37,27 +37,11 @@ use crate::{
     worker::Worker,
 };
 
-#[derive(Clone)]
-enum Backend {
-    Client(Client),
-    Member(Node),
-}
-
-/// Boxes a future that works with either backend.
-macro_rules! either {
-    ($backend:expr, |$api:ident| $future:expr) => {
-        match $backend {
-            Backend::Client($api) => $future.boxed(),
-            Backend::Member($api) => $future.boxed(),
-        }
-    };
-}
-
 /// Starts a request with [`Worker::read`] or [`Worker::write`]. It ends if a shared member fails.
 macro_rules! request {
     ($store:ident, $kind:ident, |$api:ident| $answer:expr) => {{
-        let (worker, backend) = $store.backend()?;
-        let request = either!(backend, |$api| async move { $answer });
+        let (worker, $api) = $store.store()?;
+        let request = async move { $answer }.boxed();
         Ok(worker.$kind(worker.failure().$kind(request)))
     }};
 }
@@ -68,7 +52,7 @@ enum Opened {
     #[default]
     Nothing,
     Client(Client),
-    Member(member::Member),
+    Member(Box<member::Member>),
     Shared(SharedMember),
 }
 
@@ -122,17 +106,15 @@ impl Store {
         Ok(shared)
     }
 
-    fn backend(&self) -> Result<(&Arc<Worker>, Backend), CallError> {
+    fn store(&self) -> Result<(&Arc<Worker>, AnyStore), CallError> {
         let (worker, opened) = self.local.get()?;
-        let backend = match &*opened.lock() {
+        let store = match &*opened.lock() {
             _ if worker.closing().is_cancelled() => return Err(CallError::Closed),
             Opened::Nothing => return Err(CallError::Closed),
-            Opened::Client(client) | Opened::Shared(SharedMember { client, .. }) => {
-                Backend::Client(client.clone())
-            }
-            Opened::Member(member) => Backend::Member(member.node.clone()),
+            Opened::Client(client) | Opened::Shared(SharedMember { client, .. }) => AnyStore::new(client),
+            Opened::Member(member) => AnyStore::new(&member.node),
         };
-        Ok((worker, backend))
+        Ok((worker, store))
     }
 
     fn member(&self) -> Result<(&Arc<Worker>, OwnMember), CallError> {
@@ -214,7 +196,7 @@ impl Store {
         let start = async move {
             let member = member::Member::start(config).await?;
             let started = (member.node.id(), member.client_address());
-            *opened.lock() = Opened::Member(member);
+            *opened.lock() = Opened::Member(Box::new(member));
             Ok::<_, CallError>(started)
         };
         Ok(worker.read(unless_interrupted(start, self.interrupted.clone()).map(Ok).boxed()))
@@ -273,7 +255,7 @@ impl Store {
     /// Whether this store goes on with another member when one stops. A closed store says yes, so that `lead` goes
     /// on to the campaign that reports the closing.
     fn fails_over(&self) -> bool {
-        !matches!(self.backend(), Ok((_, Backend::Member(_))))
+        self.store().ok().is_none_or(|(_, store)| store.fails_over())
     }
 
     fn status(&self) -> PyResult<Call> {
@@ -322,14 +304,16 @@ impl Store {
     }
 
     fn members(&self, options: Arg<CallOptions>) -> PyResult<Call> {
-        let (worker, backend) = self.backend()?;
-        let members = async move {
-            match backend {
-                Backend::Client(client) => Ok(client.members(options.0).await?.members),
-                Backend::Member(node) => Ok(node.members()),
+        let (worker, _) = self.store()?;
+        let members = match &*self.local.get()?.1.lock() {
+            Opened::Nothing => return Err(CallError::Closed.into()),
+            Opened::Member(member) => ready(Ok(member.node.members())).boxed(),
+            Opened::Client(client) | Opened::Shared(SharedMember { client, .. }) => {
+                let client = client.clone();
+                async move { Ok(client.members(options.0).await?.members) }.boxed()
             }
         };
-        Ok(worker.read(worker.failure().read(members.boxed())))
+        Ok(worker.read(worker.failure().read(members)))
     }
 
     fn members_changed(&self, known: Arg<Vec<Member>>) -> PyResult<Call> {
@@ -345,17 +329,13 @@ impl Store {
 
     /// The seconds that a request gets if it asks for `timeout`.
     fn effective_timeout(&self, timeout: Arg<Option<Duration>>) -> PyResult<f64> {
-        let timeout = match self.backend()?.1 {
-            Backend::Client(client) => client.internals().timeout(timeout.0),
-            Backend::Member(node) => node.internals().timeout(timeout.0),
-        };
-        Ok(timeout.as_secs_f64())
+        Ok(self.store()?.1.backend().timeout(timeout.0).as_secs_f64())
     }
 
     /// Returns a wait for the other writers that keep losing at `key`, if there are any.
     fn wait_for_contenders(&self, key: Arg<Bytes>) -> PyResult<Option<Call>> {
-        let (worker, Backend::Member(node)) = self.backend()? else { return Ok(None) };
-        let wait = worker.within(|| node.internals().hooks.wait_for_contenders(&key.0));
+        let (worker, store) = self.store()?;
+        let wait = worker.within(|| store.backend().wait_for_contenders(&key.0));
         Ok(wait.map(|wait| worker.read(wait.map(Ok).boxed())))
     }
 
@@ -410,7 +390,10 @@ impl Store {
         options: Arg<CallOptions>,
     ) -> PyResult<Call> {
         let (scan, worker) = (Scan { keys: keys.0, revision, keys_only }, self.local.get()?.0.clone());
-        request!(self, read, |api| Ok(open_scan(worker, api.scan(scan, at.0, options.0).await?)))
+        request!(self, read, |api| Ok(open_scan(
+            worker,
+            quorate::Store::scan(&api, scan, at.0, options.0).await?
+        )))
     }
 
     fn mirror(&self, prefix: Arg<Bytes>, bytes_max: usize, at: Arg<Consistency>) -> PyResult<Call> {
@@ -426,7 +409,10 @@ impl Store {
         };
         let CallOptions { guards, timeout, .. } = options.0;
         request!(self, write, |api| {
-            let put = guards.into_iter().fold(PutRequest::new(&api, put.0), PutRequest::guarded);
+            let Put { key, value, lease, prev_kv } = put.0;
+            let put = api.put(key, value).lease(lease);
+            let put = if prev_kv { put.prev_kv() } else { put };
+            let put = guards.into_iter().fold(put, PutRequest::guarded);
             timeout.into_iter().fold(put, PutRequest::timeout).ttl(ttl).await
         })
     }
@@ -459,7 +445,7 @@ impl Store {
     ) -> PyResult<Call> {
         let worker = self.local.get()?.0.clone();
         request!(self, read, |api| {
-            let mut watch = WatchRequest::new(&api, keys.0).from_revision(from_revision);
+            let mut watch = api.watch(keys.0).from_revision(from_revision);
             if prev_kv {
                 watch = watch.prev_kv();
             }
@@ -488,8 +474,8 @@ impl Store {
     }
 
     fn lease(&self, ttl: Seconds, progress_timeout: Arg<Option<Duration>>) -> PyResult<Hold> {
-        let (worker, backend) = self.backend()?;
-        Ok(Hold::start(worker, progress_timeout.0, |keeper| either!(backend, |api| keeper.lease(api, ttl.0))))
+        let (worker, store) = self.store()?;
+        Ok(Hold::start(worker, progress_timeout.0, |keeper| keeper.lease(store, ttl.0).boxed()))
     }
 
     fn register(
@@ -499,9 +485,9 @@ impl Store {
         ttl: Seconds,
         timeout: Arg<Option<Duration>>,
     ) -> PyResult<Hold> {
-        let (worker, backend) = self.backend()?;
+        let (worker, store) = self.store()?;
         Ok(Hold::start(worker, None, |keeper| {
-            either!(backend, |api| keeper.register(api, key.0, value.0, ttl.0, timeout.0))
+            keeper.register(store, key.0, value.0, ttl.0, timeout.0).boxed()
         }))
     }
 
@@ -511,9 +497,9 @@ impl Store {
         progress_timeout: Arg<Option<Duration>>,
         through_outages: bool,
     ) -> PyResult<Hold> {
-        let (worker, backend) = self.backend()?;
+        let (worker, store) = self.store()?;
         Ok(Hold::start(worker, progress_timeout.0, |keeper| {
-            either!(backend, |api| keeper.lock(api, options.0, through_outages))
+            keeper.lock(store, options.0, through_outages).boxed()
         }))
     }
 

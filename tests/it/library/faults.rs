@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use quorate::{
-    Error, LeaseApi, Put,
-    requests::{PutRequest, TtlPutRequest, UpdateRequest},
-};
+use quorate::{Error, LeaseApi, Store, requests::TtlPutRequest};
 use quorate_types::ttl_lease;
 
 use super::start;
@@ -16,9 +13,7 @@ use crate::{
 };
 
 fn put_for(store: &Faulty, ttl: Duration) -> TtlPutRequest<'_, Faulty> {
-    PutRequest::new(store, Put { key: "a".into(), value: "1".into(), ..Put::default() })
-        .ttl(ttl)
-        .timeout(SOON)
+    store.put("a", "1").ttl(ttl).timeout(SOON)
 }
 
 #[tokio::test]
@@ -26,7 +21,7 @@ async fn an_update_with_an_unknown_outcome_is_not_repeated() -> Result<(), Error
     let cluster = start(1).await?;
     let store = Faulty::new(&cluster.node(1));
     store.lose_answer(1);
-    let update = UpdateRequest::new(&store, "a".into(), |old| [&old.unwrap_or_default()[..], b"+"].concat());
+    let update = store.update("a", |old| [&old.unwrap_or_default()[..], b"+"].concat());
     assert!(error(update.timeout(SOON).await).maybe_committed());
     assert_eq!(pairs(&cluster.node(1).get("a").await?.kv), "a=+");
     Ok(())

@@ -4,7 +4,8 @@ use std::{io, time::Duration};
 
 use futures::TryStreamExt;
 use quorate::{
-    CallOptions, ClientBuilder, Config, Error, LeaseApi, Loss, Node, WatchStream, WatchUpdate, bytes,
+    AnyStore, CallOptions, ClientBuilder, Config, Error, LeaseApi, Loss, Node, WatchStream, WatchUpdate,
+    bytes,
 };
 
 use super::start;
@@ -158,5 +159,25 @@ async fn generic_code_can_scan() -> Result<(), Error> {
     let cluster = start(1).await?;
     cluster.node(1).put("key", "value").await?;
     assert_eq!([count(&cluster.node(1)).await?, count(&embedded::client(&cluster)).await?], [1, 1]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_program_chooses_its_kind_of_store_at_run_time() -> Result<(), Error> {
+    let cluster = start(1).await?;
+    let stores = [AnyStore::new(&cluster.node(1)), AnyStore::new(&embedded::client(&cluster))];
+    let mut mirror = stores[1].mirror("jobs/").await?;
+
+    for (store, other) in [(&stores[0], &stores[1]), (&stores[1], &stores[0])] {
+        let lock = store.lock("jobs").await?;
+        assert!(other.lock("jobs").wait(Duration::ZERO).await.unwrap_err().is_not_acquired());
+        store.put("jobs/last", "done").guarded(&lock).await?;
+        store.typed::<u32>().update("count", |old| old.unwrap_or(0) + 1).await?;
+        lock.release().await?;
+    }
+
+    assert_eq!(stores[0].typed::<u32>().get("count").await?.into_value(), Some(2));
+    assert_eq!(count(&stores[0]).await?, 2);
+    soon(mirror.changed()).await?;
     Ok(())
 }

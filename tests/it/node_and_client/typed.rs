@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::StreamExt;
-use quorate::{Error, KeyRange, Level};
+use quorate::{Compare, Error, KeyRange, Level};
 use serde::{Deserialize, Serialize};
 
 use super::start;
@@ -32,6 +32,21 @@ async fn typed_values_are_stored_as_json() -> Result<(), Error> {
 
     let page = seats.range(KeyRange::all()).limit(1).await?;
     assert_eq!((&page.kvs[0].value, page.kvs.len(), page.count, page.more), (&Seat { row: 2 }, 1, 2, true));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_transaction_puts_a_typed_value() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let seats = store.typed::<Seat>();
+    for (row, is_free) in [(1, true), (2, false)] {
+        let booked = store.txn().when(Compare::missing("a")).then(seats.put_op("a", &Seat { row })?).await?;
+        assert_eq!(booked.result.succeeded, is_free);
+    }
+    assert_eq!(seats.get("a").await?.into_value(), Some(Seat { row: 1 }));
+
+    let no_json = store.typed().put_op("map", &BTreeMap::from([((1, 2), 3)]));
+    assert_refused(no_json, "invalid", "\"map\"");
     Ok(())
 }
 

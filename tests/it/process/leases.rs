@@ -10,7 +10,7 @@ use std::{
 use quorate_client::{
     Client,
     api::{KvApi, LeaseApi},
-    recipes::{LockOptions, Recipes},
+    recipes::LockOptions,
 };
 use quorate_types::{CallOptions, Grant, KeyRange, Level, Range};
 use rand::RngExt;

@@ -15,13 +15,17 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use quorate::Node;
 use quorate_client::{
+    ScanAnswer,
     api::{Api, KvApi, LeaseApi, WatchApi, WatchStream},
+    backend::{Backend, Reply},
     env::Env,
 };
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Granted, KeptAlive, KeyValue, LeaseId,
-    LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Txn, TxnResult, Watch, WriteAnswer,
+    LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Scan, Txn, TxnResult, Watch,
+    WriteAnswer,
 };
+use tokio::sync::Notify;
 
 /// The retry delay returned when a watch is refused.
 pub const RETRY_AFTER: Duration = Duration::from_millis(500);
@@ -144,113 +148,108 @@ impl Faulty {
     }
 }
 
-impl KvApi for Faulty {
-    async fn range_with(
-        &self,
-        range: Range,
-        level: Consistency,
-        how: CallOptions,
-    ) -> Result<RangeAnswer, Error> {
-        let node = self.serve("range");
-        if self.refuses(&self.faults.shutting_down) {
-            return Err(Error::ShuttingDown);
-        }
-        let is_stale = self.faults.lagging.load(Ordering::SeqCst) && !level.level.is_linearizable();
-        let mut answer = node.range_with(range, level, how).await?;
-        if is_stale {
-            answer.result.kvs.clear();
-        }
-        self.faults.keys_read.fetch_add(answer.result.kvs.len(), Ordering::SeqCst);
+impl Backend for Faulty {
+    fn range_with(&self, range: Range, level: Consistency, how: CallOptions) -> Reply<'_, RangeAnswer> {
+        Box::pin(async move {
+            let node = self.serve("range");
+            if self.refuses(&self.faults.shutting_down) {
+                return Err(Error::ShuttingDown);
+            }
+            let is_stale = self.faults.lagging.load(Ordering::SeqCst) && !level.level.is_linearizable();
+            let mut answer = node.range_with(range, level, how).await?;
+            if is_stale {
+                answer.result.kvs.clear();
+            }
+            self.faults.keys_read.fetch_add(answer.result.kvs.len(), Ordering::SeqCst);
 
-        let delay = *self.faults.read_delay.lock().expect("no panic");
-        if !delay.is_zero() {
+            let delay = *self.faults.read_delay.lock().expect("no panic");
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
+            Ok(answer)
+        })
+    }
+
+    fn put_with(&self, put: Put, how: CallOptions) -> Reply<'_, WriteAnswer<Option<KeyValue>>> {
+        Box::pin(async move { self.deliver(self.serve("put").put_with(put, how).await) })
+    }
+
+    fn delete_with(&self, delete: Delete, how: CallOptions) -> Reply<'_, WriteAnswer<DeleteResult>> {
+        Box::pin(async move { self.serve("delete").delete_with(delete, how).await })
+    }
+
+    fn txn_with(&self, txn: Txn, how: CallOptions) -> Reply<'_, WriteAnswer<TxnResult>> {
+        Box::pin(async move { self.deliver(self.serve("txn").txn_with(txn, how).await) })
+    }
+
+    fn compact(&self, revision: Revision, how: CallOptions) -> Reply<'_, WriteAnswer<()>> {
+        Box::pin(async move { self.serve("compact").compact(revision, how).await })
+    }
+
+    fn grant(&self, grant: Grant, how: CallOptions) -> Reply<'_, WriteAnswer<Granted>> {
+        Box::pin(async move {
+            let granted = self.serve("grant").grant(grant, how).await;
+            let delay = *self.faults.grant_delay.lock().expect("no panic");
             tokio::time::sleep(delay).await;
-        }
-        Ok(answer)
+            self.deliver(granted)
+        })
     }
 
-    async fn put_with(&self, put: Put, how: CallOptions) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
-        self.deliver(self.serve("put").put_with(put, how).await)
+    fn revoke(&self, lease: LeaseId, how: CallOptions) -> Reply<'_, WriteAnswer<Revoked>> {
+        Box::pin(async move {
+            self.hang_if_leases_stall().await;
+            self.serve("revoke").revoke(lease, how).await
+        })
     }
 
-    async fn delete_with(
-        &self,
-        delete: Delete,
-        how: CallOptions,
-    ) -> Result<WriteAnswer<DeleteResult>, Error> {
-        self.serve("delete").delete_with(delete, how).await
+    fn keep_alive(&self, lease: LeaseId, how: CallOptions) -> Reply<'_, KeptAlive> {
+        Box::pin(async move {
+            self.hang_if_leases_stall().await;
+            self.serve("keep_alive").keep_alive(lease, how).await
+        })
     }
 
-    async fn txn_with(&self, txn: Txn, how: CallOptions) -> Result<WriteAnswer<TxnResult>, Error> {
-        self.deliver(self.serve("txn").txn_with(txn, how).await)
-    }
-
-    async fn compact(&self, revision: Revision, how: CallOptions) -> Result<WriteAnswer<()>, Error> {
-        self.serve("compact").compact(revision, how).await
-    }
-}
-
-impl LeaseApi for Faulty {
-    async fn grant(&self, grant: Grant, how: CallOptions) -> Result<WriteAnswer<Granted>, Error> {
-        let granted = self.serve("grant").grant(grant, how).await;
-        let delay = *self.faults.grant_delay.lock().expect("no panic");
-        tokio::time::sleep(delay).await;
-        self.deliver(granted)
-    }
-
-    async fn revoke(&self, lease: LeaseId, how: CallOptions) -> Result<WriteAnswer<Revoked>, Error> {
-        self.hang_if_leases_stall().await;
-        self.serve("revoke").revoke(lease, how).await
-    }
-
-    async fn keep_alive(&self, lease: LeaseId, how: CallOptions) -> Result<KeptAlive, Error> {
-        self.hang_if_leases_stall().await;
-        self.serve("keep_alive").keep_alive(lease, how).await
-    }
-
-    async fn time_to_live(
+    fn time_to_live(
         &self,
         lease: LeaseId,
         keys_after: Option<Bytes>,
         how: CallOptions,
-    ) -> Result<LeaseInfo, Error> {
-        self.serve("time_to_live").time_to_live(lease, keys_after, how).await
+    ) -> Reply<'_, LeaseInfo> {
+        Box::pin(async move { self.serve("time_to_live").time_to_live(lease, keys_after, how).await })
     }
 
-    async fn leases(&self, after: LeaseId, limit: u64, how: CallOptions) -> Result<LeaseList, Error> {
-        self.serve("leases").leases(after, limit, how).await
+    fn leases(&self, after: LeaseId, limit: u64, how: CallOptions) -> Reply<'_, LeaseList> {
+        Box::pin(async move { self.serve("leases").leases(after, limit, how).await })
     }
-}
 
-impl WatchApi for Faulty {
-    async fn watch_with(&self, watch: Watch) -> Result<WatchStream, Error> {
-        let node = self.serve("watch");
-        if self.faults.compacting.load(Ordering::SeqCst) {
-            node.put("churn", "").await?;
-            node.compact(node.put("churn", "").await?.header.revision, CallOptions::default()).await?;
-        }
-        if self.refuses(&self.faults.watches_full) {
-            let what = "limits.watches_max".to_owned();
-            let full = Error::Overloaded { what, limit: 1, retry_after: RETRY_AFTER };
-            return Err(full);
-        }
+    fn watch_with(&self, watch: Watch, _: Option<Arc<Notify>>) -> Reply<'_, WatchStream> {
+        Box::pin(async move {
+            let node = self.serve("watch");
+            if self.faults.compacting.load(Ordering::SeqCst) {
+                node.put("churn", "").await?;
+                node.compact(node.put("churn", "").await?.header.revision, CallOptions::default()).await?;
+            }
+            if self.refuses(&self.faults.watches_full) {
+                let what = "limits.watches_max".to_owned();
+                let full = Error::Overloaded { what, limit: 1, retry_after: RETRY_AFTER };
+                return Err(full);
+            }
 
-        let updates = node.watch_with(watch).await?;
-        Ok(match *self.faults.revisions_per_watch.lock().expect("no panic") {
-            // The first update is `Created`.
-            Some(revisions) => updates.take(1 + revisions).chain(stream::pending()).boxed(),
-            None => updates,
+            let updates = node.watch_with(watch).await?;
+            Ok(match *self.faults.revisions_per_watch.lock().expect("no panic") {
+                // The first update is `Created`.
+                Some(revisions) => updates.take(1 + revisions).chain(stream::pending()).boxed(),
+                None => updates,
+            })
         })
     }
-}
 
-impl Api for Faulty {
-    fn env(&self) -> &Env {
-        self.node.env()
+    fn scan(&self, scan: Scan, at: Consistency, how: CallOptions) -> Reply<'_, ScanAnswer> {
+        Box::pin(self.serve("scan").scan(scan, at, how))
     }
 
-    fn lock_permits_max(&self) -> u32 {
-        self.node.lock_permits_max()
+    fn env(&self) -> &Env {
+        self.node.env()
     }
 
     /// Claims to fail over between members, as a client of a whole cluster does.
@@ -258,5 +257,3 @@ impl Api for Faulty {
         true
     }
 }
-
-impl quorate::Store for Faulty {}

@@ -8,17 +8,21 @@ pub struct Layers(&'static [(&'static str, &'static str)]);
 
 pub const NODE: Layers = Layers(&[
     // What the parts share.
-    ("", "lifecycle listeners start_error call base ticker admission login applied deadlines contention"),
+    ("", "lifecycle listeners start_error call base ticker admission login applied deadlines"),
+    ("embedded/", "contention"),
     ("", "data_dir peer_port handles"),
     // The parts.
     ("", "leader identity write capacity read leases lock_calls members health divergence"),
     // The whole member.
-    ("", "lib requests auth backup fitness status measures simulation peers shutdown start"),
+    ("", "lib requests auth backup fitness status measures simulation peers"),
+    // The embedding program.
+    ("embedded/", "leader_probe mod retry session get backend members"),
+    ("", "shutdown start"),
 ]);
 
 pub const CLIENT: Layers = Layers(&[
     // What every store has. The first three come from `quorate-common`.
-    ("", "env pb tls zone credentials holders turns abandoned api any_store"),
+    ("", "env pb tls zone credentials holders turns abandoned streams backend api"),
     // What is built on any store.
     ("recipes/", "options loss backoff leaving queue own_key detached entry"),
     ("recipes/queue_watcher/", "wait mod"),
@@ -47,6 +51,7 @@ pub const CLIENT: Layers = Layers(&[
     ),
     ("requests/typed/", "json read watch mirror mod"),
     ("requests/", "methods list mod"),
+    ("", "remote any_store"),
 ]);
 
 /// The names that lead from the crate's root to a module or an item.
@@ -152,7 +157,7 @@ fn an_upward_import_is_found_however_it_is_written() {
     assert_eq!(finds("write/mod.rs", "use super::read::Reads;"), 1);
     assert_eq!(finds("write/checks.rs", "use super::Writes;\nuse super::super::read::Reads;"), 1);
     assert_eq!(finds("call.rs", "impl crate::Node {}\n/// [`crate::Node`]"), 1);
-    assert_eq!(finds("requests/kv.rs", "use crate::{Node, read::Reads};"), 0);
+    assert_eq!(finds("requests/backend.rs", "use crate::{Node, read::Reads};"), 0);
     assert_eq!(finds("new.rs", ""), 1);
 }
 

@@ -82,8 +82,7 @@ async fn keep_alive(client: Client, lease: LeaseId, ttl: Duration, sure: watch::
 impl Worker {
     /// Holds the lock once, with a `LockGuard`. Returns the guard if the lock was released.
     async fn hold_with_guard(&mut self, ttl: Duration) -> Option<Guard> {
-        let options = LockOptions { ttl, wait: Some(ms(4000)), ..LockOptions::new(NAME) };
-        let held = self.count("lock", self.client.lock_with(options).await)?;
+        let held = self.count("lock", self.client.lock(NAME).ttl(ttl).wait(ms(4000)).await)?;
         let (granted, guard) = (now(), held.guard());
         self.add_some(&guard).await;
         self.record(&guard, granted, held.is_held().then(now));

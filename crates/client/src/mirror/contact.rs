@@ -8,7 +8,7 @@ use quorate_types::{CallOptions, Consistency, Error, KeyRange, Range, Revision};
 use tokio::sync::{Notify, watch};
 
 use crate::{
-    any_store::AnyStore,
+    backend::SharedBackend,
     env::{Env, Moment},
 };
 
@@ -28,7 +28,7 @@ pub struct Contact {
 }
 
 impl Contact {
-    pub fn new(api: &AnyStore, keys: &KeyRange) -> Contact {
+    pub fn new(api: &SharedBackend, keys: &KeyRange) -> Contact {
         Contact {
             env: api.env().clone(),
             read_revision: Mutex::new(revision_reader(api, keys)),
@@ -39,7 +39,7 @@ impl Contact {
     }
 
     /// Sends later questions to the cluster of `api`.
-    pub fn ask_through(&self, api: &AnyStore, keys: &KeyRange) {
+    pub fn ask_through(&self, api: &SharedBackend, keys: &KeyRange) {
         *self.read_revision.lock() = revision_reader(api, keys);
     }
 
@@ -86,7 +86,7 @@ impl Contact {
     }
 }
 
-fn revision_reader(api: &AnyStore, keys: &KeyRange) -> ReadRevision {
+fn revision_reader(api: &SharedBackend, keys: &KeyRange) -> ReadRevision {
     // Only the revision in the response matters, so any key will do. A key under the mirrored prefix is one that the
     // caller has permission to read.
     let key = KeyRange::key([&keys.start[..], b"\0"].concat());

@@ -13,7 +13,7 @@ use quorate_types::{
 use tokio::{sync::watch, time::sleep};
 
 use super::{contact::Contact, snapshot::Snapshot};
-use crate::{any_store::AnyStore, env::Moment, recipes::backoff::Backoff};
+use crate::{backend::SharedBackend, env::Moment, recipes::backoff::Backoff};
 
 /// How often the follower asks for the cluster's revision, and the watch reports its own.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ pub struct Published {
 }
 
 pub struct Follower {
-    api: AnyStore,
+    api: SharedBackend,
     keys: KeyRange,
     bytes_max: usize,
     published: watch::Sender<Published>,
@@ -38,7 +38,7 @@ pub struct Follower {
 impl Follower {
     /// Reads the first copy at `level`.
     pub async fn load(
-        api: AnyStore,
+        api: SharedBackend,
         keys: KeyRange,
         bytes_max: usize,
         level: Level,
@@ -119,7 +119,7 @@ impl Follower {
     }
 
     /// Reads all keys at one revision, page by page, and then publishes them.
-    async fn reload(&self, api: &AnyStore, level: Level) -> Result<(), Error> {
+    async fn reload(&self, api: &SharedBackend, level: Level) -> Result<(), Error> {
         let (mut snapshot, mut rest, began) = (Snapshot::empty(), self.keys.clone(), api.env().now());
         let mut staleness = None;
         loop {
@@ -166,8 +166,7 @@ impl Follower {
 
         let (start_revision, progress_interval) = (self.revision() + 1, Some(CONFIRM_INTERVAL));
         let watch = Watch { start_revision, progress_interval, ..Watch::new(self.keys.clone()) };
-        let prompted = self.api.internals().hooks.watch_prompted(&watch, self.contact.prompt());
-        let mut updates = prompted.unwrap_or_else(|| self.api.watch_with(watch)).await?;
+        let mut updates = self.api.watch_with(watch, Some(self.contact.prompt())).await?;
         let contact = self.contact();
         let mut revisions =
             pin!(stream::repeat(()).then(|()| sleep(CONFIRM_INTERVAL)).then(|()| contact.ask()));

@@ -19,7 +19,7 @@ use self::{
     contact::Contact,
     follower::{Follower, Published},
 };
-use crate::any_store::AnyStore;
+use crate::backend::SharedBackend;
 
 /// The bounds of the pause after which `sync` asks the watch for its progress again. The pause doubles each time.
 const PROMPT_PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -54,7 +54,7 @@ pub struct Mirror {
 
 impl Mirror {
     pub(crate) fn start(
-        api: AnyStore,
+        api: SharedBackend,
         keys: KeyRange,
         bytes_max: usize,
         level: Level,
@@ -64,7 +64,7 @@ impl Mirror {
             Ok(Mirror {
                 published: follower.subscribe(),
                 contact: follower.contact(),
-                timeout: api.internals().timeout(None),
+                timeout: api.timeout(None),
                 _following: Arc::new(AbortOnDropHandle::new(tokio::spawn(follower.run()))),
             })
         })

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use quorate_types::Error;
 use tokio::time::sleep;
 
-use crate::{any_store::AnyStore, holders};
+use crate::{backend::SharedBackend, holders};
 
 /// The first pause. It doubles with each retry.
 pub(super) const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -16,7 +16,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Retries a read, or the start of a watch, until it succeeds or fails permanently. The number of attempts is
 /// unlimited: callers bound the time by dropping the future.
-pub(super) async fn retry<T, F>(api: &AnyStore, attempt: impl Fn() -> F) -> Result<T, Error>
+pub(super) async fn retry<T, F>(api: &SharedBackend, attempt: impl Fn() -> F) -> Result<T, Error>
 where
     F: Future<Output = Result<T, Error>>,
 {
@@ -32,8 +32,8 @@ where
 }
 
 /// During an outage, waits until it is over, or until it is this caller's turn to find that out.
-pub(super) async fn wait_for_turn(api: &AnyStore) {
-    if let Some(turn) = api.internals().hooks.turn_in_outage() {
+pub(super) async fn wait_for_turn(api: &SharedBackend) {
+    if let Some(turn) = api.turn_in_outage() {
         turn.await;
     }
 }
@@ -49,7 +49,7 @@ impl Backoff {
     ///
     /// # Errors
     /// Returns `error` itself if a retry cannot help.
-    pub async fn pause_after(&mut self, api: &AnyStore, error: Error) -> Result<(), Error> {
+    pub async fn pause_after(&mut self, api: &SharedBackend, error: Error) -> Result<(), Error> {
         if !error.is_temporary(api.fails_over()) {
             return Err(error);
         }
@@ -62,15 +62,15 @@ impl Backoff {
     ///
     /// # Errors
     /// The cause, as soon as an embedded member has ended.
-    pub async fn pause(&mut self, api: &AnyStore, error: &Error) -> Result<(), Error> {
+    pub async fn pause(&mut self, api: &SharedBackend, error: &Error) -> Result<(), Error> {
         let required = match error {
-            Error::Overloaded { retry_after, .. } => api.internals().hooks.required_backoff(*retry_after),
+            Error::Overloaded { retry_after, .. } => api.required_backoff(*retry_after),
             _ => Duration::ZERO,
         };
 
         tokio::select! {
             biased;
-            cause = holders::end(api.internals().holders) => Err(cause),
+            cause = holders::end(api.holders()) => Err(cause),
             () = sleep(self.next_pause().max(required)).then(|()| wait_for_turn(api)) => Ok(()),
         }
     }
@@ -107,7 +107,7 @@ mod tests {
             let (client, began) = (Client::connect(["a:1"]).expect("a client"), Instant::now());
             client.view().learn_failure("a:1", &failure, began);
             Backoff::default()
-                .pause_after(&crate::any_store::erase(&client), failure.into())
+                .pause_after(&crate::backend::Handle::shared_backend(&client), failure.into())
                 .await
                 .expect("a temporary error");
             assert_eq!(began.elapsed(), pause);

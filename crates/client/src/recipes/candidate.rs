@@ -64,7 +64,7 @@ pub(crate) async fn lead<A: Api, T, E: WorkError, W: Future<Output = Result<T, E
             backoff = Backoff::default();
         }
         tokio::select! {
-            paused = backoff.pause(tenure.any_store(), &error) => paused?,
+            paused = backoff.pause(tenure.shared_backend(), &error) => paused?,
             () = &mut stop => return Ok(None),
         }
     }

@@ -9,7 +9,7 @@ use quorate_types::{
     Range, Txn,
 };
 
-use crate::any_store::AnyStore;
+use crate::backend::SharedBackend;
 
 /// The search for a session's detached entry in the queue of a lock.
 #[doc(hidden)]
@@ -45,7 +45,7 @@ impl DetachedEntry {
     }
 
     /// Deletes the entry if there is one.
-    pub(super) async fn delete(&self, api: &AnyStore, options: CallOptions) -> Result<(), Error> {
+    pub(super) async fn delete(&self, api: &SharedBackend, options: CallOptions) -> Result<(), Error> {
         let found = api.range_with(self.range(), Level::Linearizable.into(), options.clone()).await?;
         if let Some(deletion) = self.deletion(found.result.kvs) {
             api.txn_with(deletion, options).await?;

@@ -19,8 +19,8 @@ use super::{
     lock, queue,
 };
 use crate::{
-    any_store::{AnyStore, erase},
     api::{Api, WatchStream},
+    backend::SharedBackend,
 };
 
 /// A stream that yields the current leader of an election, then every change. It ends after the first error.
@@ -78,7 +78,7 @@ pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Resu
     consume_budget().await;
     lock::check_name(name)?;
 
-    let (header, leader) = queue::first(&erase(api), name, 0, options).await?;
+    let (header, leader) = queue::first(&api.shared_backend(), name, 0, options).await?;
     Ok(ElectionLeader { header, leader })
 }
 
@@ -110,11 +110,11 @@ pub async fn observe<A: Api>(
     after: Revision,
     options: CallOptions,
 ) -> Result<LeaderStream, Error> {
-    start_observer(&erase(api), name, after, options).await
+    start_observer(&api.shared_backend(), name, after, options).await
 }
 
 fn start_observer<'a>(
-    api: &'a AnyStore,
+    api: &'a SharedBackend,
     name: &'a Bytes,
     after: Revision,
     options: CallOptions,
@@ -167,7 +167,7 @@ impl Fingerprint {
 
 /// Follows the queue of an election.
 struct Observer {
-    api: AnyStore,
+    api: SharedBackend,
     name: Bytes,
     /// The last revision that the observer has applied.
     seen: Revision,
@@ -184,7 +184,7 @@ impl Observer {
             let stream = match updates {
                 Some(stream) => stream,
                 None => {
-                    let started = retry(&self.api, || self.api.watch_with(self.watch())).await?;
+                    let started = retry(&self.api, || self.api.watch_with(self.watch(), None)).await?;
                     updates.insert(started)
                 }
             };

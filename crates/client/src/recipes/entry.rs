@@ -20,7 +20,7 @@ use super::{
     detached::DetachedEntry,
     queue::{self, Entry, NEWEST_ENTRIES, Query, Queue},
 };
-use crate::any_store::AnyStore;
+use crate::backend::SharedBackend;
 
 /// The number of attempts to delete an abandoned entry. The pauses double, and add up to about 20 s. If all
 /// attempts fail, the entry remains until its session ends.
@@ -64,7 +64,7 @@ pub trait EntryClaim: Send + Sync {
 
 /// The entry of a call. Dropping it before [`OwnEntry::confirm`] has succeeded removes it in the background.
 pub(super) struct OwnEntry {
-    api: AnyStore,
+    api: SharedBackend,
     pub acquire: Acquire,
     pub key: Bytes,
     /// The create revision of the entry: its fencing token. 0 until the entry is known to exist.
@@ -96,7 +96,7 @@ enum State {
 }
 
 impl OwnEntry {
-    fn new(api: &AnyStore, acquire: Acquire, clean_up: CleanUp) -> Self {
+    fn new(api: &SharedBackend, acquire: Acquire, clean_up: CleanUp) -> Self {
         OwnEntry {
             api: api.clone(),
             key: LockKey::requested_by(&acquire),
@@ -112,7 +112,7 @@ impl OwnEntry {
 
     /// Wraps an entry that has already been written, under a lease that no other call uses. `answer` is the response
     /// to the transaction that created the entry. Its `succeeded` flag says whether the queue was empty.
-    pub fn written(api: &AnyStore, acquire: Acquire, answer: WriteAnswer<TxnResult>) -> Self {
+    pub fn written(api: &SharedBackend, acquire: Acquire, answer: WriteAnswer<TxnResult>) -> Self {
         let mut entry = OwnEntry::new(api, acquire, CleanUp::Lease);
         entry.token = answer.header.revision;
         entry.state = State::Queued;
@@ -122,7 +122,7 @@ impl OwnEntry {
 
     /// Creates the session's entry, or takes over the one that it has.
     pub async fn join(
-        api: &AnyStore,
+        api: &SharedBackend,
         acquire: Acquire,
         clean_up: CleanUp,
         options: CallOptions,
@@ -391,7 +391,7 @@ impl Drop for OwnEntry {
 
 /// The deletion of an abandoned entry.
 struct Deletion {
-    api: AnyStore,
+    api: SharedBackend,
     txn: Txn,
     /// The request that made the entry, if an earlier call may hold the lock with it. The entry is then deleted only if it
     /// is blocked.
@@ -426,7 +426,7 @@ impl Deletion {
 /// Reads the entries just ahead of the session's entry, or the newest ones if it has no entry. If none of
 /// them blocks the session, reads all entries ahead.
 pub(super) async fn read_ahead(
-    api: &AnyStore,
+    api: &SharedBackend,
     acquire: &Acquire,
     options: &CallOptions,
 ) -> Result<Queue, Error> {
@@ -468,7 +468,7 @@ pub(super) fn check_mode(entry: &Entry, acquire: &Acquire) -> Result<(), Error> 
 
 /// Reads the session's entry, and the revision at which it was read.
 pub(super) async fn read_own(
-    api: &AnyStore,
+    api: &SharedBackend,
     acquire: &Acquire,
     options: CallOptions,
 ) -> Result<(Revision, Option<Entry>), Error> {

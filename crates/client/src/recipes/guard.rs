@@ -1,6 +1,6 @@
 //! What a holder keeps: [`LockGuard`] and [`Leadership`], which release their lock when they are dropped.
 
-use std::{fmt, marker::PhantomData, ops::Deref, time::Duration};
+use std::{fmt, ops::Deref, time::Duration};
 
 use bytes::Bytes;
 use quorate_types::{Error, Guard, Held, IntoBytes, LeaseId, Revision};
@@ -30,12 +30,12 @@ use crate::api::Api;
 #[must_use = "the lock is released when its guard is dropped: write `let _name =`, not `let _ =`"]
 pub struct LockGuard<A: Api> {
     holding: Holding,
-    store: PhantomData<fn() -> A>,
+    store: A,
 }
 
 impl<A: Api> LockGuard<A> {
-    pub(super) fn new(holding: Holding) -> LockGuard<A> {
-        LockGuard { holding, store: PhantomData }
+    pub(super) fn new(holding: Holding, store: &A) -> LockGuard<A> {
+        LockGuard { holding, store: store.clone() }
     }
 
     /// The fencing token. Later holders of the lock have larger ones.
@@ -159,7 +159,7 @@ impl<A: Api> LockGuard<A> {
     /// Returns a view of this grant for other tasks.
     #[doc(hidden)]
     pub fn tenure(&self) -> Tenure<A> {
-        Tenure::new(self.holding.lease.share(), self.guard())
+        Tenure::new(self.holding.lease.share(), self.guard(), self.store.clone())
     }
 
     /// Marks the lock as lost, and then revokes its lease. Unlike [`LockGuard::release`], this also revokes a

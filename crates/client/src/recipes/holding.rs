@@ -10,7 +10,7 @@ use super::{
     loss::{Loss, lock_lost},
     options::LockOptions,
 };
-use crate::any_store::AnyStore;
+use crate::backend::SharedBackend;
 
 /// A lock that is held, and its lease.
 pub(super) struct Holding {
@@ -28,7 +28,10 @@ impl Holding {
     }
 
     /// Takes a lock without waiting. Returns `None` if it is not free.
-    pub fn if_free(api: &AnyStore, options: LockOptions) -> BoxFuture<'_, Result<Option<Holding>, Error>> {
+    pub fn if_free(
+        api: &SharedBackend,
+        options: LockOptions,
+    ) -> BoxFuture<'_, Result<Option<Holding>, Error>> {
         Box::pin(async move {
             let LockOptions { name, mode, ttl, value, .. } = options;
             revoke_abandoned(api, &name, None).await?;

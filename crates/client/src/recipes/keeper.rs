@@ -39,7 +39,7 @@ use super::{
     own_key::until_entry_gone,
 };
 use crate::{
-    any_store::AnyStore,
+    backend::SharedBackend,
     env::Moment,
     holders::{Holders, dismissal, refusal},
 };
@@ -84,7 +84,7 @@ pub(super) struct OwnedLease {
 
 /// The state of a lease that its owner, its background task and its [`Tenure`](super::Tenure)s share.
 pub(super) struct SharedLease {
-    pub api: AnyStore,
+    pub api: SharedBackend,
     pub id: LeaseId,
     pub ttl: Duration,
     /// The name of the lock, if this is the lease of one.
@@ -118,7 +118,7 @@ struct Trust {
 
 impl OwnedLease {
     pub fn grant(
-        api: &AnyStore,
+        api: &SharedBackend,
         ttl: Duration,
         options: CallOptions,
     ) -> BoxFuture<'_, Result<OwnedLease, Error>> {
@@ -129,14 +129,14 @@ impl OwnedLease {
         })
     }
 
-    pub fn keep(api: &AnyStore, granted: Granted, sent: Moment) -> OwnedLease {
+    pub fn keep(api: &SharedBackend, granted: Granted, sent: Moment) -> OwnedLease {
         let mut lease = OwnedLease::requested(api, granted, sent);
         lease.start_renewals(sent);
         lease
     }
 
     /// Takes charge of a lease whose grant is on its way. It is revoked if it is dropped, but not kept alive yet.
-    pub fn requested(api: &AnyStore, granted: Granted, sent: Moment) -> OwnedLease {
+    pub fn requested(api: &SharedBackend, granted: Granted, sent: Moment) -> OwnedLease {
         let Granted { id, ttl } = granted;
         let trust =
             Trust { deadline: sent + trusted_time(ttl), held: false, is_releasing: false, loss: None };
@@ -155,7 +155,7 @@ impl OwnedLease {
             ended: CancellationToken::new(),
         });
 
-        let counted = api.internals().holders.map(Holders::count_lease);
+        let counted = api.holders().map(Holders::count_lease);
         OwnedLease { shared, runtime: Handle::current(), revoke_on_drop: true, tasks: None, counted }
     }
 
@@ -236,7 +236,7 @@ impl OwnedLease {
         })
     }
 
-    pub fn api(&self) -> &AnyStore {
+    pub fn api(&self) -> &SharedBackend {
         &self.shared.api
     }
 
@@ -375,7 +375,7 @@ impl SharedLease {
         within: Duration,
         timeout: Duration,
     ) -> (Moment, Result<KeptAlive, Error>) {
-        if let Some(batched) = self.api.internals().hooks.renew_with_others(self.id, within, timeout) {
+        if let Some(batched) = self.api.renew_with_others(self.id, within, timeout) {
             return batched.await;
         }
         if !within.is_zero() {
@@ -425,9 +425,8 @@ fn check_interval(ttl: Duration) -> Duration {
 /// the lease was requested.
 async fn keep_until_lost(shared: Arc<SharedLease>, sent: Moment) {
     let tasks = async {
-        let dismissed = dismissal(shared.api.internals().holders).map(|()| shared.lose(Loss::ShuttingDown));
-        let refused =
-            refusal(shared.api.internals().holders).map(|error| shared.lose(Loss::NotRenewed(Some(error))));
+        let dismissed = dismissal(shared.api.holders()).map(|()| shared.lose(Loss::ShuttingDown));
+        let refused = refusal(shared.api.holders()).map(|error| shared.lose(Loss::NotRenewed(Some(error))));
         tokio::join!(send_keep_alives(&shared, sent), check_clock(&shared), dismissed, refused)
     };
     shared.lost.run_until_cancelled(tasks).await;
@@ -492,7 +491,7 @@ async fn revoke(shared: Arc<SharedLease>, time_limit: Duration) -> bool {
             .and_then(|deleted| shared.delete_detached_entry(deleted));
         let Err(error) = revoked.await else { return true };
         tracing::debug!(lease = shared.id, %error, "cannot revoke a lease");
-        if let Some((abandoned, lock)) = shared.api.internals().abandoned_leases.zip(shared.lock.get()) {
+        if let Some((abandoned, lock)) = shared.api.abandoned_leases().zip(shared.lock.get()) {
             abandoned.add(lock, shared.id);
         }
 
@@ -512,11 +511,11 @@ async fn revoke(shared: Arc<SharedLease>, time_limit: Duration) -> bool {
 /// # Errors
 /// The outage goes on. After any other error, the lease is left to expire.
 pub(super) async fn revoke_abandoned(
-    api: &AnyStore,
+    api: &SharedBackend,
     lock: &Bytes,
     timeout: Option<Duration>,
 ) -> Result<(), Error> {
-    let Some(abandoned) = api.internals().abandoned_leases else { return Ok(()) };
+    let Some(abandoned) = api.abandoned_leases() else { return Ok(()) };
     while let Some(lease) = abandoned.first_of(lock) {
         let entry = DetachedEntry { name: lock.clone(), session: lease };
         let options = CallOptions { timeout, ..CallOptions::default() };
@@ -530,8 +529,8 @@ pub(super) async fn revoke_abandoned(
 }
 
 /// Revokes the leases of `lock` that this handle abandons while one of its callers is in the queue.
-pub(super) async fn revoke_when_abandoned(api: &AnyStore, lock: &Bytes) -> ! {
-    let Some(abandoned) = api.internals().abandoned_leases else { pending().await };
+pub(super) async fn revoke_when_abandoned(api: &SharedBackend, lock: &Bytes) -> ! {
+    let Some(abandoned) = api.abandoned_leases() else { pending().await };
     loop {
         abandoned.wait_for(lock).await;
         if revoke_abandoned(api, lock, None).await.is_err() {
@@ -541,14 +540,14 @@ pub(super) async fn revoke_when_abandoned(api: &AnyStore, lock: &Bytes) -> ! {
 }
 
 /// Returns the number of keys that the revocation has deleted.
-async fn revoke_once(api: &AnyStore, lease: LeaseId, timeout: Option<Duration>) -> Result<u64, Error> {
+async fn revoke_once(api: &SharedBackend, lease: LeaseId, timeout: Option<Duration>) -> Result<u64, Error> {
     let deleted = match api.revoke(lease, CallOptions { timeout, ..CallOptions::default() }).await {
         Ok(revoked) => revoked.result.deleted,
         Err(Error::LeaseNotFound(_)) => 0,
         Err(error) => return Err(error),
     };
 
-    if let Some(abandoned) = api.internals().abandoned_leases {
+    if let Some(abandoned) = api.abandoned_leases() {
         abandoned.forget(lease);
     }
     Ok(deleted)

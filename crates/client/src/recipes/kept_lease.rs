@@ -6,7 +6,7 @@ use quorate_types::{CallOptions, Error, Granted, LeaseId};
 use tokio_util::sync::CancellationToken;
 
 use super::{keeper::OwnedLease, loss::Loss};
-use crate::{any_store::erase, api::Api, env::Moment};
+use crate::{api::Api, env::Moment};
 
 /// A lease that is kept alive until it is dropped. Dropping it revokes the lease in the background.
 ///
@@ -41,13 +41,13 @@ impl<A: Api> KeptLease<A> {
     /// `Invalid` if `ttl` is not between `limits.lease_ttl_min` and `limits.lease_ttl_max`; any error from a
     /// write.
     pub async fn grant(api: &A, ttl: Duration, options: CallOptions) -> Result<KeptLease<A>, Error> {
-        OwnedLease::grant(&erase(api), ttl, options).await.map(KeptLease::new)
+        OwnedLease::grant(&api.shared_backend(), ttl, options).await.map(KeptLease::new)
     }
 
     /// Keeps a granted lease alive. `sent` is the moment before the grant was requested.
     #[doc(hidden)]
     pub fn keep(api: &A, granted: Granted, sent: Moment) -> KeptLease<A> {
-        KeptLease::new(OwnedLease::keep(&erase(api), granted, sent))
+        KeptLease::new(OwnedLease::keep(&api.shared_backend(), granted, sent))
     }
 
     /// The id of the lease.

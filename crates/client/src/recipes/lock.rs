@@ -26,10 +26,7 @@ use super::{
     queue::{self, Query, Queue},
     waiter::WaitingCall,
 };
-use crate::{
-    any_store::{AnyStore, erase},
-    api::Api,
-};
+use crate::{api::Api, backend::SharedBackend};
 
 /// The value of `waiting_for` by which [`Error::is_not_acquired`] recognizes its error.
 #[doc(hidden)]
@@ -72,11 +69,11 @@ pub async fn acquire_with<A: Api>(
     clean_up: CleanUp,
     options: CallOptions,
 ) -> Result<Waiter<A>, Error> {
-    join_queue(&erase(api), acquire, clean_up, options).await.map(Waiter::new)
+    join_queue(&api.shared_backend(), acquire, clean_up, options).await.map(Waiter::new)
 }
 
 pub(super) fn join_queue(
-    api: &AnyStore,
+    api: &SharedBackend,
     acquire: Acquire,
     clean_up: CleanUp,
     options: CallOptions,
@@ -121,11 +118,11 @@ pub async fn try_acquire_with<A: Api>(
     clean_up: CleanUp,
     options: CallOptions,
 ) -> Result<(Header, Option<Held>), Error> {
-    take_if_free(&erase(api), acquire, clean_up, options).await
+    take_if_free(&api.shared_backend(), acquire, clean_up, options).await
 }
 
 pub(super) fn take_if_free(
-    api: &AnyStore,
+    api: &SharedBackend,
     acquire: Acquire,
     clean_up: CleanUp,
     options: CallOptions,
@@ -221,7 +218,7 @@ pub async fn inspect<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Res
         value_bytes_max: Some(INSPECT_BYTES_MAX),
         ..Query::new(name)
     };
-    let Queue { header, entries, more, .. } = queue::read(&erase(api), &query, options).await?;
+    let Queue { header, entries, more, .. } = queue::read(&api.shared_backend(), &query, options).await?;
     Ok(first_entries(header, entries, more))
 }
 
@@ -252,7 +249,7 @@ pub async fn holders_at<A: Api>(
     options: CallOptions,
 ) -> Result<Vec<Revision>, Error> {
     let query = Query { revision, entries_max: Some(INSPECT_ENTRIES_MAX), ..Query::new(name) };
-    let queue = queue::read(&erase(api), &query, options).await?;
+    let queue = queue::read(&api.shared_backend(), &query, options).await?;
 
     let holders = queue::mark_holders(queue.entries).into_iter().filter(|entry| entry.holds);
     Ok(holders.map(|entry| entry.kv.create_revision).collect())

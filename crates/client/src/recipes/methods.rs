@@ -8,10 +8,7 @@ use super::{
     holding::Holding,
     options::LockOptions,
 };
-use crate::{
-    any_store::erase,
-    api::{Api, AsyncResult},
-};
+use crate::api::{Api, AsyncResult};
 
 /// Adds `try_lock` and `observe` to a client and an embedded node.
 pub trait Recipes: Api {
@@ -33,7 +30,10 @@ pub trait Recipes: Api {
     /// # Errors
     /// The same as for [`lock::try_acquire`](super::lock::try_acquire).
     fn try_lock(&self, options: LockOptions) -> impl AsyncResult<Option<LockGuard<Self>>> {
-        async move { Ok(Holding::if_free(&erase(self), options.naming_this_process()).await?.map(LockGuard::new)) }
+        async move {
+            let holding = Holding::if_free(&self.shared_backend(), options.naming_this_process()).await?;
+            Ok(holding.map(|holding| LockGuard::new(holding, self)))
+        }
     }
 
     /// Streams the leader of an election and its changes. If `after` is not 0, the stream starts

@@ -62,5 +62,3 @@ pub use self::methods::Recipes;
 pub use self::options::LockOptions;
 pub use self::registration::Registration;
 pub use self::tenure::Tenure;
-#[doc(hidden)]
-pub use crate::holders::Holders;

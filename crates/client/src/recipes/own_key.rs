@@ -15,10 +15,7 @@ use quorate_types::{
 use tokio::time::sleep;
 
 use super::backoff::wait_for_turn;
-use crate::{
-    any_store::{AnyStore, erase},
-    api::Api,
-};
+use crate::{api::Api, backend::SharedBackend};
 
 /// The pause after the read or the watch has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -34,17 +31,17 @@ pub fn is_granted_entry(guard: &Guard, found: Option<&KeyValue>) -> bool {
 /// Resolves when a holder's entry is gone from the queue of its lock.
 #[doc(hidden)]
 pub async fn entry_gone<A: Api>(api: &A, guard: &Guard) {
-    until_entry_gone(&erase(api), guard).await;
+    until_entry_gone(&api.shared_backend(), guard).await;
 }
 
-pub(super) fn until_entry_gone<'a>(api: &'a AnyStore, guard: &'a Guard) -> BoxFuture<'a, ()> {
+pub(super) fn until_entry_gone<'a>(api: &'a SharedBackend, guard: &'a Guard) -> BoxFuture<'a, ()> {
     Box::pin(follow(api, &guard.owner_key, |found| is_granted_entry(guard, found)))
 }
 
 /// Watches `key`, and returns once `is_expected` rejects its state. `is_expected` receives `None` if the key does not
 /// exist. It must not depend on the value, because the reads fetch only the key.
 pub(super) async fn follow(
-    api: &AnyStore,
+    api: &SharedBackend,
     key: &Bytes,
     is_expected: impl Fn(Option<&KeyValue>) -> bool + Sync,
 ) {
@@ -61,7 +58,7 @@ pub(super) async fn follow(
 
 /// Reads the key, and then watches it. Returns false if the watch ends first.
 async fn has_changed(
-    api: &AnyStore,
+    api: &SharedBackend,
     key: &Bytes,
     is_expected: impl Fn(Option<&KeyValue>) -> bool,
 ) -> Result<bool, Error> {
@@ -74,7 +71,7 @@ async fn has_changed(
 
     // Watch from right after the read, so that no change falls between the two.
     let watch = Watch { start_revision: answer.header.revision + 1, ..Watch::new(key) };
-    let mut updates = api.watch_with(watch).await?;
+    let mut updates = api.watch_with(watch, None).await?;
     while let Some(update) = updates.try_next().await? {
         let WatchUpdate::Events { events, .. } = update else { continue };
         let mut states = events.iter().map(|event| (!event.deleted).then_some(&event.kv));

@@ -20,7 +20,7 @@ use quorate_types::{
     Revision, SortBy,
 };
 
-use crate::any_store::AnyStore;
+use crate::backend::SharedBackend;
 
 /// The number of entries that a waiter reads first, counting back from its own. It reads the rest only if
 /// none of these blocks it. In a long queue that is rare: it happens only if they are all shared, or if the
@@ -129,7 +129,7 @@ pub(super) struct Queue {
 /// # Errors
 /// The same as for a linearizable read.
 pub(super) fn read<'a>(
-    api: &'a AnyStore,
+    api: &'a SharedBackend,
     query: &'a Query,
     options: CallOptions,
 ) -> BoxFuture<'a, Result<Queue, Error>> {
@@ -143,7 +143,7 @@ pub(super) fn read<'a>(
     })
 }
 
-async fn read_once(api: &AnyStore, query: &Query, options: &CallOptions) -> Result<Queue, Error> {
+async fn read_once(api: &SharedBackend, query: &Query, options: &CallOptions) -> Result<Queue, Error> {
     let mut range = Range {
         revision: query.revision,
         sort_by: SortBy::CreateRevision,
@@ -192,7 +192,7 @@ async fn read_once(api: &AnyStore, query: &Query, options: &CallOptions) -> Resu
 /// # Errors
 /// The same as for a linearizable read.
 pub(super) fn first<'a>(
-    api: &'a AnyStore,
+    api: &'a SharedBackend,
     name: &'a Bytes,
     revision: Revision,
     options: CallOptions,

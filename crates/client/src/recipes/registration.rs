@@ -13,11 +13,7 @@ use super::{
     keeper::{OwnedLease, SharedLease},
     own_key::follow,
 };
-use crate::{
-    any_store::{AnyStore, erase},
-    api::Api,
-    holders::dismissal,
-};
+use crate::{api::Api, backend::SharedBackend, holders::dismissal};
 
 /// The key's lease, while the key is known to be on it.
 type Current = Arc<Mutex<Option<Arc<SharedLease>>>>;
@@ -48,7 +44,9 @@ impl<A: Api> Registration<A> {
     ) -> Result<Self, Error> {
         let current = Current::default();
         let stop = CancellationToken::new();
-        let task = RegisteredKey::start(erase(api), put, ttl, timeout, current.clone(), stop.clone()).await?;
+        let task =
+            RegisteredKey::start(api.shared_backend(), put, ttl, timeout, current.clone(), stop.clone())
+                .await?;
         Ok(Registration { current, stop: stop.drop_guard(), task, store: PhantomData })
     }
 
@@ -98,7 +96,7 @@ struct RegisteredKey {
 impl RegisteredKey {
     /// Puts the key, and returns the task that keeps it until `stop` is cancelled.
     fn start(
-        api: AnyStore,
+        api: SharedBackend,
         put: Put,
         ttl: Duration,
         timeout: Option<Duration>,
@@ -122,7 +120,7 @@ impl RegisteredKey {
             };
 
             let task = tokio::spawn(async move {
-                let dismissed = dismissal(api.internals().holders);
+                let dismissed = dismissal(api.holders());
                 tokio::select! {
                     biased;
                     () = stop.cancelled() => {}
@@ -138,7 +136,7 @@ impl RegisteredKey {
     }
 
     async fn first_put(
-        api: &AnyStore,
+        api: &SharedBackend,
         put: Put,
         ttl: Duration,
         current: &Current,

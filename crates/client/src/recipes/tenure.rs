@@ -3,7 +3,6 @@
 use std::{
     fmt,
     future::{Future, poll_fn},
-    marker::PhantomData,
     pin::pin,
     sync::Arc,
     task::Poll,
@@ -17,7 +16,7 @@ use super::{
     keeper::SharedLease,
     loss::{Loss, lock_lost},
 };
-use crate::{any_store::AnyStore, api::Api};
+use crate::{api::Api, backend::SharedBackend};
 
 /// One period of leadership, from the election to the loss or the resignation.
 /// [`run`](crate::requests::ElectRequest::run) passes it to the leader's work.
@@ -37,20 +36,20 @@ use crate::{any_store::AnyStore, api::Api};
 pub struct Tenure<A: Api> {
     lease: Arc<SharedLease>,
     guard: Guard,
-    store: PhantomData<fn() -> A>,
+    store: A,
 }
 
 impl<A: Api> Tenure<A> {
-    pub(super) fn new(lease: Arc<SharedLease>, guard: Guard) -> Tenure<A> {
-        Tenure { lease, guard, store: PhantomData }
+    pub(super) fn new(lease: Arc<SharedLease>, guard: Guard, store: A) -> Tenure<A> {
+        Tenure { lease, guard, store }
     }
 
     /// The client or member through which this process leads.
     pub fn store(&self) -> &A {
-        self.lease.api.original().downcast_ref().expect("the lease was granted through a store of this type")
+        &self.store
     }
 
-    pub(super) fn any_store(&self) -> &AnyStore {
+    pub(super) fn shared_backend(&self) -> &SharedBackend {
         &self.lease.api
     }
 

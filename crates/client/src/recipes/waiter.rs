@@ -12,7 +12,7 @@ use super::{
     entry::{CleanUp, OwnEntry},
     queue_watcher::{BlockedBy, QueueWatcher, Standing, WatchedEntry},
 };
-use crate::{any_store::AnyStore, api::Api};
+use crate::{api::Api, backend::SharedBackend};
 
 /// An entry in a lock's queue that has not been granted yet. Dropping it deletes the entry in the background.
 ///
@@ -118,7 +118,7 @@ pub(super) struct WaitingCall {
 
 impl WaitingCall {
     pub async fn enqueue(
-        api: &AnyStore,
+        api: &SharedBackend,
         acquire: Acquire,
         clean_up: CleanUp,
         options: CallOptions,
@@ -127,7 +127,7 @@ impl WaitingCall {
         Ok(WaitingCall::new(api, entry))
     }
 
-    pub fn new(api: &AnyStore, entry: OwnEntry) -> WaitingCall {
+    pub fn new(api: &SharedBackend, entry: OwnEntry) -> WaitingCall {
         let Acquire { name, session: lease, mode, .. } = entry.acquire.clone();
         let watched = WatchedEntry {
             name,

@@ -18,8 +18,7 @@ pub struct LeaderRequest<'a, A> {
 impl<'a, A> LeaderRequest<'a, A> {
     call_methods!();
 
-    #[doc(hidden)]
-    pub fn new(api: &'a A, name: Bytes) -> Self {
+    pub(super) fn new(api: &'a A, name: Bytes) -> Self {
         LeaderRequest { api, name, options: CallOptions::default() }
     }
 }

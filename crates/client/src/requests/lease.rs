@@ -19,8 +19,7 @@ pub struct LeaseRequest<'a, A> {
 impl<'a, A> LeaseRequest<'a, A> {
     call_methods!();
 
-    #[doc(hidden)]
-    pub fn new(api: &'a A, ttl: Duration) -> Self {
+    pub(super) fn new(api: &'a A, ttl: Duration) -> Self {
         LeaseRequest { api, ttl, options: CallOptions::default() }
     }
 }

@@ -23,11 +23,7 @@ use super::{
     methods::Store,
     read::{RangeRequest, ReadRequest, rest_of},
 };
-use crate::{
-    ScanAnswer, ScanStream,
-    any_store::{AnyStore, erase},
-    api::AsyncResult,
-};
+use crate::{ScanStream, api::AsyncResult, backend::SharedBackend};
 
 /// The memory that the answer to a range without a limit may take. A larger range must be streamed.
 const WHOLE_RANGE_BYTES_MAX: usize = 256 << 20;
@@ -147,21 +143,9 @@ impl<P> fmt::Debug for PairStream<P> {
     }
 }
 
-/// [`Store::scan`], in a form that a trait object can have.
-trait Scanner: Send + Sync {
-    fn begin_scan(&self, scan: Scan, at: Consistency, options: CallOptions) -> Answer<'_, ScanAnswer>;
-}
-
-impl<A: Store> Scanner for A {
-    fn begin_scan(&self, scan: Scan, at: Consistency, options: CallOptions) -> Answer<'_, ScanAnswer> {
-        Box::pin(self.scan(scan, at, options))
-    }
-}
-
 /// A read of a range in progress.
 struct Listing {
-    api: AnyStore,
-    scanner: Box<dyn Scanner>,
+    api: SharedBackend,
     range: Range,
     /// The last key that was delivered.
     after: Option<Bytes>,
@@ -179,8 +163,7 @@ impl Listing {
     fn of<A: Store, T>(request: ReadRequest<'_, A, T>) -> Listing {
         let ReadRequest { api, range, after, consistency, options, .. } = request;
         Listing {
-            api: erase(api),
-            scanner: Box::new(api.clone()),
+            api: api.shared_backend(),
             range,
             after,
             consistency,
@@ -211,8 +194,7 @@ impl Listing {
             self.after = answer.result.kvs.last().map(|last| last.key.clone()).or(self.after);
             self.fix_revision(answer.header.revision);
 
-            let time_left =
-                self.api.internals().timeout(self.options.timeout).saturating_sub(began.elapsed());
+            let time_left = self.api.timeout(self.options.timeout).saturating_sub(began.elapsed());
             let appending = async {
                 let (_, rest) = self.start().await?;
                 append(&mut answer.result.kvs, rest).await
@@ -254,7 +236,7 @@ impl Listing {
             header
         } else {
             let scan = Scan { keys: rest.keys, revision: rest.revision, keys_only: rest.keys_only };
-            let answer = self.scanner.begin_scan(scan, self.consistency, options).await?;
+            let answer = self.api.scan(scan, self.consistency, options).await?;
             self.chunks = answer.chunks;
             answer.header
         };

@@ -60,8 +60,7 @@ pub type LockRequest<'a, A> = AcquireRequest<'a, A, LockGuard<A>>;
 pub type ElectRequest<'a, A> = AcquireRequest<'a, A, Leadership<A>>;
 
 impl<'a, A, G> AcquireRequest<'a, A, G> {
-    #[doc(hidden)]
-    pub fn new(api: &'a A, name: Bytes) -> Self {
+    pub(super) fn new(api: &'a A, name: Bytes) -> Self {
         AcquireRequest { api, lock: LockOptions::new(name), guard: PhantomData }
     }
 

@@ -1,11 +1,11 @@
 //! The methods that begin each request.
 
-use quorate_types::{CallOptions, Consistency, Error, Scan};
+use quorate_types::{CallOptions, Consistency, Scan};
 
 use crate::{ScanAnswer, api::AsyncResult};
 
-/// Implements the requests as methods of `Client`, of `quorate::Node` and of [`Store`]. The types have their own, so that
-/// a program needs no import to call them.
+/// Implements the requests as methods of [`Store`] and of each handle. The types have their own, which call
+/// the trait's, so that a program needs no import.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! request_methods {
@@ -14,6 +14,9 @@ macro_rules! request_methods {
             $crate::request_methods!(@with pub);
         }
     };
+    // Chooses the body of a method. Only the trait can use the private constructors.
+    (@either pub $own:block else $of_trait:block) => { $own };
+    (@either $own:block else $of_trait:block) => { $of_trait };
     (@with $($public:ident)?) => {
         /// Reads one key.
         ///
@@ -31,7 +34,9 @@ macro_rules! request_methods {
         /// The read fails if its consistency level cannot be met, and [`Error`]($crate::Error)
         /// says why. It never returns a weaker answer.
         $($public)? fn get(&self, key: impl $crate::IntoBytes) -> $crate::requests::GetRequest<'_, Self> {
-            $crate::requests::GetRequest::new(self, $crate::KeyRange::key(key))
+            $crate::request_methods!(@either $($public)? { $crate::Store::get(self, key) } else {
+                $crate::requests::GetRequest::new(self, $crate::KeyRange::key(key))
+            })
         }
 
         /// Reads all keys of a range at one revision. With `.limit()`, it returns one page instead, and `.stream()` reads
@@ -55,7 +60,9 @@ macro_rules! request_methods {
             &self,
             keys: impl Into<$crate::KeyRange>,
         ) -> $crate::requests::RangeRequest<'_, Self> {
-            $crate::requests::RangeRequest::new(self, keys.into())
+            $crate::request_methods!(@either $($public)? { $crate::Store::range(self, keys) } else {
+                $crate::requests::RangeRequest::new(self, keys.into())
+            })
         }
 
         /// Sets a key. Returns once a quorum of members has synced the write to disk.
@@ -76,8 +83,10 @@ macro_rules! request_methods {
             key: impl $crate::IntoBytes,
             value: impl $crate::IntoBytes,
         ) -> $crate::requests::PutRequest<'_, Self> {
-            let (key, value) = (key.into_bytes(), value.into_bytes());
-            $crate::requests::PutRequest::new(self, $crate::Put { key, value, ..Default::default() })
+            $crate::request_methods!(@either $($public)? { $crate::Store::put(self, key, value) } else {
+                let (key, value) = (key.into_bytes(), value.into_bytes());
+                $crate::requests::PutRequest::new(self, $crate::Put { key, value, ..Default::default() })
+            })
         }
 
         /// Replaces a value with one that is computed from it. `change` receives the current value, or
@@ -99,7 +108,9 @@ macro_rules! request_methods {
             key: impl $crate::IntoBytes,
             change: impl FnMut(Option<$crate::Bytes>) -> V + Send + 'a,
         ) -> $crate::requests::UpdateRequest<'a, Self> {
-            $crate::requests::UpdateRequest::new(self, key.into_bytes(), change)
+            $crate::request_methods!(@either $($public)? { $crate::Store::update(self, key, change) } else {
+                $crate::requests::UpdateRequest::new(self, key.into_bytes(), change)
+            })
         }
 
         /// Like [`update`](Self::update), but `change` can decline with `Ok(None)` or fail with an error of
@@ -125,7 +136,9 @@ macro_rules! request_methods {
             key: impl $crate::IntoBytes,
             change: impl FnMut(Option<$crate::Bytes>) -> Result<Option<V>, E> + Send + 'a,
         ) -> $crate::requests::TryUpdateRequest<'a, Self, $crate::Bytes, E> {
-            $crate::requests::TryUpdateRequest::new(self, key.into_bytes(), change)
+            $crate::request_methods!(@either $($public)? { $crate::Store::try_update(self, key, change) } else {
+                $crate::requests::TryUpdateRequest::new(self, key.into_bytes(), change)
+            })
         }
 
         /// Like [`update`](Self::update), for several keys at once. `change` receives their values at one revision,
@@ -148,7 +161,9 @@ macro_rules! request_methods {
             keys: [impl $crate::IntoBytes; N],
             change: impl FnMut([Option<$crate::Bytes>; N]) -> Result<[Option<V>; N], E> + Send + 'a,
         ) -> $crate::requests::UpdateManyRequest<'a, Self, $crate::Bytes, E, N> {
-            $crate::requests::UpdateManyRequest::new(self, keys.map($crate::IntoBytes::into_bytes), change)
+            $crate::request_methods!(@either $($public)? { $crate::Store::update_many(self, keys, change) } else {
+                $crate::requests::UpdateManyRequest::new(self, keys.map($crate::IntoBytes::into_bytes), change)
+            })
         }
 
         /// Deletes one key or a range of keys, all at one revision. Deleting a missing key is
@@ -171,8 +186,10 @@ macro_rules! request_methods {
             &self,
             keys: impl Into<$crate::KeyRange>,
         ) -> $crate::requests::DeleteRequest<'_, Self> {
-            let delete = $crate::Delete { keys: keys.into(), prev_kv: false };
-            $crate::requests::DeleteRequest::new(self, delete)
+            $crate::request_methods!(@either $($public)? { $crate::Store::delete(self, keys) } else {
+                let delete = $crate::Delete { keys: keys.into(), prev_kv: false };
+                $crate::requests::DeleteRequest::new(self, delete)
+            })
         }
 
         /// Compares keys, then runs one of two lists of operations, all at one revision. If a
@@ -192,7 +209,9 @@ macro_rules! request_methods {
         /// # Errors
         /// The same as for [`put`](Self::put).
         $($public)? fn txn(&self) -> $crate::requests::TxnRequest<'_, Self> {
-            $crate::requests::TxnRequest::new(self, $crate::Txn::default())
+            $crate::request_methods!(@either $($public)? { $crate::Store::txn(self) } else {
+                $crate::requests::TxnRequest::new(self, $crate::Txn::default())
+            })
         }
 
         /// Streams the changes to one key or a range of keys. Each change arrives exactly once, in
@@ -224,7 +243,9 @@ macro_rules! request_methods {
             &self,
             keys: impl Into<$crate::KeyRange>,
         ) -> $crate::requests::WatchRequest<'_, Self> {
-            $crate::requests::WatchRequest::new(self, keys.into())
+            $crate::request_methods!(@either $($public)? { $crate::Store::watch(self, keys) } else {
+                $crate::requests::WatchRequest::new(self, keys.into())
+            })
         }
 
         /// Copies all keys under a prefix into memory, and keeps the copy up to date. See [`Mirror`]($crate::Mirror).
@@ -233,7 +254,9 @@ macro_rules! request_methods {
         /// The same as for [`range`](Self::range), and [`Error::TooLarge`]($crate::Error::TooLarge) if the keys exceed the
         /// mirror's memory limit.
         $($public)? fn mirror(&self, prefix: impl $crate::IntoBytes) -> $crate::requests::MirrorRequest<'_, Self> {
-            $crate::requests::MirrorRequest::new(self, prefix.into_bytes())
+            $crate::request_methods!(@either $($public)? { $crate::Store::mirror(self, prefix) } else {
+                $crate::requests::MirrorRequest::new(self, prefix.into_bytes())
+            })
         }
 
         /// Puts a key, and keeps it until the returned [`Registration`]($crate::recipes::Registration) is
@@ -246,7 +269,9 @@ macro_rules! request_methods {
             key: impl $crate::IntoBytes,
             value: impl $crate::IntoBytes,
         ) -> $crate::requests::RegisterRequest<'_, Self> {
-            $crate::requests::RegisterRequest::new(self, key.into_bytes(), value.into_bytes())
+            $crate::request_methods!(@either $($public)? { $crate::Store::register(self, key, value) } else {
+                $crate::requests::RegisterRequest::new(self, key.into_bytes(), value.into_bytes())
+            })
         }
 
         /// Grants a lease, and keeps it alive until the returned value is dropped. Keys that are attached to the lease are
@@ -264,7 +289,9 @@ macro_rules! request_methods {
         /// The same as for [`put`](Self::put). [`Error::Invalid`]($crate::Error::Invalid) if `ttl` is not between
         /// `limits.lease_ttl_min` and `limits.lease_ttl_max`.
         $($public)? fn lease(&self, ttl: std::time::Duration) -> $crate::requests::LeaseRequest<'_, Self> {
-            $crate::requests::LeaseRequest::new(self, ttl)
+            $crate::request_methods!(@either $($public)? { $crate::Store::lease(self, ttl) } else {
+                $crate::requests::LeaseRequest::new(self, ttl)
+            })
         }
 
         /// Waits for a lock, and keeps its lease alive in the background. Dropping the returned
@@ -284,7 +311,9 @@ macro_rules! request_methods {
         /// [`Error::is_not_acquired`]($crate::Error::is_not_acquired) tells it from other timeouts.
         /// [`Error::Refused`]($crate::Error::Refused) unless the user may read and write the prefix `NAME/`.
         $($public)? fn lock(&self, name: impl $crate::IntoBytes) -> $crate::requests::LockRequest<'_, Self> {
-            $crate::requests::LockRequest::new(self, name.into_bytes())
+            $crate::request_methods!(@either $($public)? { $crate::Store::lock(self, name) } else {
+                $crate::requests::LockRequest::new(self, name.into_bytes())
+            })
         }
 
         /// Campaigns in an election, and returns once this process is the leader. The leader resigns when
@@ -301,7 +330,9 @@ macro_rules! request_methods {
         /// # Errors
         /// The same as for [`lock`](Self::lock).
         $($public)? fn elect(&self, name: impl $crate::IntoBytes) -> $crate::requests::ElectRequest<'_, Self> {
-            $crate::requests::ElectRequest::new(self, name.into_bytes())
+            $crate::request_methods!(@either $($public)? { $crate::Store::elect(self, name) } else {
+                $crate::requests::ElectRequest::new(self, name.into_bytes())
+            })
         }
 
         /// Reads the current leader of an election, with the value that it has published.
@@ -317,7 +348,9 @@ macro_rules! request_methods {
         /// # Errors
         /// The same as for [`get`](Self::get).
         $($public)? fn leader(&self, name: impl $crate::IntoBytes) -> $crate::requests::LeaderRequest<'_, Self> {
-            $crate::requests::LeaderRequest::new(self, name.into_bytes())
+            $crate::request_methods!(@either $($public)? { $crate::Store::leader(self, name) } else {
+                $crate::requests::LeaderRequest::new(self, name.into_bytes())
+            })
         }
 
         /// Waits until the cluster has a leader and a quorum, and serves linearizable reads through this
@@ -334,7 +367,9 @@ macro_rules! request_methods {
         /// # Errors
         /// Fails if waiting cannot help, for example because an embedded member has stopped.
         $($public)? fn ready(&self) -> $crate::requests::ReadyRequest<'_, Self> {
-            $crate::requests::ReadyRequest::new(self)
+            $crate::request_methods!(@either $($public)? { $crate::Store::ready(self) } else {
+                $crate::requests::ReadyRequest::new(self)
+            })
         }
 
         /// Returns a handle that reads and writes values of the type `T`, which it stores as JSON. Needs
@@ -348,14 +383,17 @@ macro_rules! request_methods {
         /// ```
         #[cfg(feature = "serde")]
         $($public)? fn typed<T>(&self) -> $crate::requests::typed::Typed<Self, T> {
-            $crate::requests::typed::Typed::new(self.clone())
+            $crate::request_methods!(@either $($public)? { $crate::Store::typed(self) } else {
+                $crate::requests::typed::Typed::new(self.clone())
+            })
         }
     };
 }
 
 request_methods!(crate::Client);
 
-/// A [`Client`](crate::Client) or an embedded `Node`. Code that is generic over this trait works with both.
+/// A [`Client`](crate::Client) or an embedded `Node`. Code that is generic over this trait works with both. To choose one at
+/// run time, use [`AnyStore`](crate::AnyStore).
 ///
 /// ```no_run
 /// # use quorate_client as quorate;
@@ -379,25 +417,15 @@ pub trait Store: crate::api::Api {
     /// Streams all pairs of a range at one revision, like [`Client::scan`](crate::Client::scan).
     ///
     /// # Errors
-    /// The same as for [`range`](Self::range). The default is for other implementations of this trait, and returns
-    /// [`Error::Invalid`].
-    fn scan(
-        &self,
-        _scan: Scan,
-        _consistency: Consistency,
-        _options: CallOptions,
-    ) -> impl AsyncResult<ScanAnswer> {
-        async { Err(Error::Invalid("this store cannot scan: read the range in pages".into())) }
-    }
-}
-
-impl Store for crate::Client {
+    /// The same as for [`range`](Self::range).
     fn scan(
         &self,
         scan: Scan,
         consistency: Consistency,
         options: CallOptions,
     ) -> impl AsyncResult<ScanAnswer> {
-        crate::Client::scan(self, scan, consistency, options)
+        self.backend().scan(scan, consistency, options)
     }
 }
+
+impl<A: crate::api::Api> Store for A {}

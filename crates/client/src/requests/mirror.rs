@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_types::{Error, KeyRange, Level};
 
 use super::answer::Answer;
-use crate::{Mirror, any_store::erase, api::Api};
+use crate::{Mirror, api::Api};
 
 /// The default memory limit of a mirror.
 const BYTES_MAX: usize = 256 << 20;
@@ -20,8 +20,7 @@ pub struct MirrorRequest<'a, A> {
 }
 
 impl<'a, A> MirrorRequest<'a, A> {
-    #[doc(hidden)]
-    pub fn new(api: &'a A, prefix: Bytes) -> Self {
+    pub(super) fn new(api: &'a A, prefix: Bytes) -> Self {
         MirrorRequest {
             api,
             keys: KeyRange::prefix(prefix),
@@ -52,6 +51,6 @@ impl<'a, A: Api> IntoFuture for MirrorRequest<'a, A> {
     type IntoFuture = Answer<'a, Mirror>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Mirror::start(erase(self.api), self.keys, self.bytes_max, self.level)
+        Mirror::start(self.api.shared_backend(), self.keys, self.bytes_max, self.level)
     }
 }

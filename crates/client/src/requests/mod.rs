@@ -70,5 +70,3 @@ pub use self::{
     watch::WatchRequest,
     write::{DeleteRequest, PutRequest, TxnRequest, WriteRequest},
 };
-#[doc(hidden)]
-pub use crate::turns::Turns;

@@ -111,8 +111,7 @@ pub type RangeRequest<'a, A> = ReadRequest<'a, A, RangeAnswer>;
 impl<'a, A, T> ReadRequest<'a, A, T> {
     call_methods!();
 
-    #[doc(hidden)]
-    pub fn new(api: &'a A, keys: KeyRange) -> Self {
+    pub(super) fn new(api: &'a A, keys: KeyRange) -> Self {
         let (range, consistency) = (Range::new(keys), Consistency::default());
         ReadRequest {
             api,

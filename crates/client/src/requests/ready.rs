@@ -6,11 +6,7 @@ use quorate_types::{CallOptions, Consistency, Error, KeyRange, Range, Refusal};
 use tokio::time::timeout;
 
 use super::answer::Answer;
-use crate::{
-    any_store::{AnyStore, erase},
-    api::Api,
-    recipes::backoff::Backoff,
-};
+use crate::{api::Api, backend::SharedBackend, recipes::backoff::Backoff};
 
 /// Waits until the cluster serves requests. Returned by [`Client::ready`](crate::Client::ready).
 ///
@@ -28,8 +24,7 @@ pub struct ReadyRequest<'a, A> {
 }
 
 impl<'a, A> ReadyRequest<'a, A> {
-    #[doc(hidden)]
-    pub fn new(api: &'a A) -> Self {
+    pub(super) fn new(api: &'a A) -> Self {
         ReadyRequest { api, timeout: Duration::MAX }
     }
 
@@ -46,14 +41,14 @@ impl<'a, A: Api> IntoFuture for ReadyRequest<'a, A> {
     type IntoFuture = Answer<'a, ()>;
 
     fn into_future(self) -> Self::IntoFuture {
-        wait_within(erase(self.api), self.timeout)
+        wait_within(self.api.shared_backend(), self.timeout)
     }
 }
 
-fn wait_within(api: AnyStore, limit: Duration) -> Answer<'static, ()> {
+fn wait_within(api: SharedBackend, limit: Duration) -> Answer<'static, ()> {
     Box::pin(async move {
         // An attempt must end before the request does, or its error could not be reported.
-        let attempt_time = api.internals().timeout(None).min(limit / 2);
+        let attempt_time = api.timeout(None).min(limit / 2);
         let mut cause = None;
         let waited = timeout(limit, wait(&api, attempt_time, &mut cause)).await;
         let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
@@ -62,7 +57,7 @@ fn wait_within(api: AnyStore, limit: Duration) -> Answer<'static, ()> {
 }
 
 /// Probes until that succeeds or fails for good. `cause` holds the error of the last attempt.
-async fn wait(api: &AnyStore, attempt_time: Duration, cause: &mut Option<Error>) -> Result<(), Error> {
+async fn wait(api: &SharedBackend, attempt_time: Duration, cause: &mut Option<Error>) -> Result<(), Error> {
     let mut backoff = Backoff::default();
     while let Err(error) = probe(api, attempt_time).await {
         *cause = Some(error.clone());
@@ -71,7 +66,7 @@ async fn wait(api: &AnyStore, attempt_time: Duration, cause: &mut Option<Error>)
     Ok(())
 }
 
-async fn probe(api: &AnyStore, time: Duration) -> Result<(), Error> {
+async fn probe(api: &SharedBackend, time: Duration) -> Result<(), Error> {
     let range = Range { count_only: true, ..Range::new(KeyRange::key("/")) };
     let options = CallOptions { timeout: Some(time), ..CallOptions::default() };
     match api.range_with(range, Consistency::default(), options).await {
@@ -79,7 +74,7 @@ async fn probe(api: &AnyStore, time: Duration) -> Result<(), Error> {
         Err(error) if error.refusal() != Some(Refusal::PermissionDenied) => return Err(error),
         _ => {}
     }
-    match api.internals().hooks.confirm_ready() {
+    match api.confirm_ready() {
         true => Ok(()),
         false => Err(Error::NotReady("it is starting or stopping".into())),
     }

@@ -22,8 +22,7 @@ pub struct RegisterRequest<'a, A> {
 }
 
 impl<'a, A> RegisterRequest<'a, A> {
-    #[doc(hidden)]
-    pub fn new(api: &'a A, key: Bytes, value: Bytes) -> Self {
+    pub(super) fn new(api: &'a A, key: Bytes, value: Bytes) -> Self {
         RegisterRequest {
             api,
             put: Put { key, value, ..Put::default() },

@@ -6,7 +6,7 @@ use quorate_types::{CallOptions, Error};
 use tokio::time::Instant;
 
 use crate::{
-    any_store::AnyStore,
+    backend::SharedBackend,
     call::retry::{Kind, TIMEOUT_MAX, has_time_for_another},
 };
 
@@ -18,8 +18,8 @@ pub(super) struct Steps {
 
 impl Steps {
     /// Begins a request now.
-    pub fn begin(api: &AnyStore, mut options: CallOptions) -> Steps {
-        let deadline = Instant::now() + api.internals().timeout(options.timeout).min(TIMEOUT_MAX);
+    pub fn begin(api: &SharedBackend, mut options: CallOptions) -> Steps {
+        let deadline = Instant::now() + api.timeout(options.timeout).min(TIMEOUT_MAX);
         options.request_id.get_or_insert_with(|| api.env().request_id());
         Steps { options, deadline }
     }

@@ -12,10 +12,7 @@ use super::{
     ttl_put::{TtlPut, put_with_ttl},
     write::PutRequest,
 };
-use crate::{
-    any_store::{AnyStore, erase},
-    api::Api,
-};
+use crate::{api::Api, backend::SharedBackend};
 
 /// Sets a key that expires. Returned by [`PutRequest::ttl`].
 ///
@@ -77,14 +74,14 @@ impl<'a, A: Api> IntoFuture for TtlPutRequest<'a, A> {
     fn into_future(self) -> Self::IntoFuture {
         let TtlPutRequest { api, put, ttl, options, refusal } = self;
         match refusal {
-            None => send(erase(api), put, ttl, options),
+            None => send(api.shared_backend(), put, ttl, options),
             Some(refusal) => Box::pin(cooperative(ready(Err(refusal)))),
         }
     }
 }
 
 fn send(
-    api: AnyStore,
+    api: SharedBackend,
     put: Put,
     ttl: Duration,
     options: CallOptions,
@@ -99,7 +96,7 @@ fn send(
 
 /// The calls of a put through a client or an embedded member.
 struct StoreCalls {
-    api: AnyStore,
+    api: SharedBackend,
     put: Put,
     ttl: Duration,
     steps: Steps,

@@ -4,7 +4,10 @@ use futures::StreamExt;
 use quorate_types::{ClusterId, Error, KeyRange, Revision, Watch, WatchUpdate};
 
 use super::answer::Answer;
-use crate::api::{WatchApi, WatchStream, started_watch};
+use crate::{
+    api::WatchApi,
+    streams::{WatchStream, started_watch},
+};
 
 /// Opens a stream of changes. Returned by [`Client::watch`](crate::Client::watch).
 ///
@@ -31,8 +34,7 @@ pub struct WatchRequest<'a, A> {
 }
 
 impl<'a, A> WatchRequest<'a, A> {
-    #[doc(hidden)]
-    pub fn new(api: &'a A, keys: KeyRange) -> Self {
+    pub(super) fn new(api: &'a A, keys: KeyRange) -> Self {
         WatchRequest { api, watch: Watch::new(keys), cluster: None }
     }
 

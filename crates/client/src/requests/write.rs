@@ -77,8 +77,7 @@ impl<'a, A, W> WriteRequest<'a, A, W> {
     call_methods!();
     guard_method!();
 
-    #[doc(hidden)]
-    pub fn new(api: &'a A, write: W) -> Self {
+    pub(super) fn new(api: &'a A, write: W) -> Self {
         WriteRequest { api, write, options: CallOptions::default(), refusal: None }
     }
 }

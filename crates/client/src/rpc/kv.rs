@@ -1,8 +1,8 @@
-//! [`KvApi`] over gRPC.
+//! The calls for keys.
 
 use std::sync::Arc;
 
-use futures::{FutureExt, future::BoxFuture};
+use futures::FutureExt;
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Header, KeyValue, Level, Put, Range,
     RangeAnswer, Revision, Route, Txn, TxnResult, WriteAnswer,
@@ -12,7 +12,6 @@ use tonic::{Response, Status};
 use super::write::WriteMessage;
 use crate::{
     Client,
-    api::{AsyncResult, KvApi},
     call::retry::Kind,
     connection::{
         pipeline::{Pipelined, Transport},
@@ -25,100 +24,98 @@ use crate::{
     },
 };
 
-impl KvApi for Client {
-    fn range_with(
+impl Client {
+    pub(crate) async fn send_range(
         &self,
         range: Range,
         consistency: Consistency,
         options: CallOptions,
-    ) -> impl AsyncResult<RangeAnswer> {
-        self.in_task(move |client| async move {
-            let is_current = consistency.level == Level::Linearizable && range.revision == 0;
-            let is_eventual = consistency.level == Level::Eventual && range.revision == 0;
-            let request =
-                v1::RangeRequest { query: Some(range.into()), consistency: Some(consistency.into()) };
+    ) -> Result<RangeAnswer, Error> {
+        let is_current = consistency.level == Level::Linearizable && range.revision == 0;
+        let is_eventual = consistency.level == Level::Eventual && range.revision == 0;
+        let request = v1::RangeRequest { query: Some(range.into()), consistency: Some(consistency.into()) };
 
-            let mut plan = client.plan_read(consistency, request.is_large(), options)?;
-            // Scripts test a member with a single read, and give it as the only endpoint.
-            plan.keeps_to_endpoints = plan.route == Route::Any && !client.view().has_met_cluster();
+        let mut plan = self.plan_read(consistency, request.is_large(), options)?;
+        // Scripts test a member with a single read, and give it as the only endpoint.
+        plan.keeps_to_endpoints = plan.route == Route::Any && !self.view().has_met_cluster();
 
-            let seen = client.view().revision();
-            let in_flight = client.kv_call_started();
-            let send = |to: Transport, request| {
-                let oldest = if is_eventual && to.is_hedge { client.view().eventual_revision() } else { 0 };
-                to.send(request, in_flight.pipelined).map(move |response| not_before(oldest, response?))
-            };
-            let answered = client.call(&plan, || request.clone(), send).await?;
-            let answer = answer::range(answered.message, consistency.level)?;
-            client.learn_from_read(&answered.endpoint, &answer.header, answer.evidence.leader_id)?;
-            if is_eventual {
-                client.view().learn_eventual_revision(answer.header.revision);
-            }
-            if is_current && answer.header.revision < seen {
-                client.view().roll_back(answer.header.revision);
-            }
-            Ok(answer)
-        })
+        let seen = self.view().revision();
+        let in_flight = self.kv_call_started();
+        let send = |to: Transport, request| {
+            let oldest = if is_eventual && to.is_hedge { self.view().eventual_revision() } else { 0 };
+            to.send(request, in_flight.pipelined).map(move |response| not_before(oldest, response?))
+        };
+        let answered = self.call(&plan, || request.clone(), send).await?;
+        let answer = answer::range(answered.message, consistency.level)?;
+        self.learn_from_read(&answered.endpoint, &answer.header, answer.evidence.leader_id)?;
+        if is_eventual {
+            self.view().learn_eventual_revision(answer.header.revision);
+        }
+        if is_current && answer.header.revision < seen {
+            self.view().roll_back(answer.header.revision);
+        }
+        Ok(answer)
     }
 
-    fn put_with(&self, put: Put, options: CallOptions) -> impl AsyncResult<WriteAnswer<Option<KeyValue>>> {
-        self.in_task(move |client| async move {
-            let request = v1::PutRequest::from(put);
-            client.write_kv(options, &request, answer::put).await
-        })
+    pub(crate) async fn send_put(
+        &self,
+        put: Put,
+        options: CallOptions,
+    ) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
+        let request = v1::PutRequest::from(put);
+        self.write_kv(options, &request, answer::put).await
     }
 
-    fn delete_with(
+    pub(crate) async fn send_delete(
         &self,
         delete: Delete,
         options: CallOptions,
-    ) -> impl AsyncResult<WriteAnswer<DeleteResult>> {
-        self.in_task(move |client| async move {
-            let request = v1::DeleteRequest::from(delete);
-            client.write_kv(options, &request, answer::delete).await
-        })
+    ) -> Result<WriteAnswer<DeleteResult>, Error> {
+        let request = v1::DeleteRequest::from(delete);
+        self.write_kv(options, &request, answer::delete).await
     }
 
-    fn txn_with(&self, txn: Txn, options: CallOptions) -> impl AsyncResult<WriteAnswer<TxnResult>> {
-        self.in_task(move |client| async move {
-            let is_write = !txn.is_read_only() || !options.guards.is_empty() || options.session.is_some();
-            let request = v1::TxnRequest { txn: Some(txn.into()), write_options: None };
-            if is_write {
-                return client.write_kv(options, &request, answer::txn).await;
-            }
-            // This is a read: it needs no session, and any member can serve it.
-            let plan = client.plan_read(Consistency::default(), true, options)?;
-            let in_flight = client.kv_call_started();
-            let send = |to: Transport, request| to.send(request, in_flight.pipelined);
-            let answered = client.call(&plan, || request.clone(), send).await?;
-            let answer = answer::txn(answered.message)?;
-            client.learn_term(&answered.endpoint, &answer.header)?;
-            Ok(answer)
-        })
+    pub(crate) async fn send_txn(
+        &self,
+        txn: Txn,
+        options: CallOptions,
+    ) -> Result<WriteAnswer<TxnResult>, Error> {
+        let is_write = !txn.is_read_only() || !options.guards.is_empty() || options.session.is_some();
+        let request = v1::TxnRequest { txn: Some(txn.into()), write_options: None };
+        if is_write {
+            return self.write_kv(options, &request, answer::txn).await;
+        }
+        // This is a read: it needs no session, and any member can serve it.
+        let plan = self.plan_read(Consistency::default(), true, options)?;
+        let in_flight = self.kv_call_started();
+        let send = |to: Transport, request| to.send(request, in_flight.pipelined);
+        let answered = self.call(&plan, || request.clone(), send).await?;
+        let answer = answer::txn(answered.message)?;
+        self.learn_term(&answered.endpoint, &answer.header)?;
+        Ok(answer)
     }
 
-    fn compact(&self, revision: Revision, options: CallOptions) -> impl AsyncResult<WriteAnswer<()>> {
-        self.in_task(move |client| async move {
-            let send =
-                |to: Transport, request| async move { services::kv(to.channel).compact(request).await };
-            let request = v1::CompactRequest { revision, write_options: convert::write_options(&options) };
-            if !options.guards.is_empty() {
-                return client.write(options, &request, send, answer::compact).await;
-            }
-            // Do not open a session: compacting twice is harmless, and a cluster that is low on disk space
-            // would refuse to create one.
-            let mut plan = client.plan(Kind::IdempotentWrite, Route::Leader, options)?;
-            // A copy could be refused because the first attempt has succeeded.
-            plan.may_hedge = false;
-            let answered = client.call(&plan, || request.clone(), send).await?;
-            let answer = answer::compact(answered.message)?;
-            client.learn_term(&answered.endpoint, &answer.header)?;
-            Ok(answer)
-        })
+    pub(crate) async fn send_compact(
+        &self,
+        revision: Revision,
+        options: CallOptions,
+    ) -> Result<WriteAnswer<()>, Error> {
+        let send = |to: Transport, request| async move { services::kv(to.channel).compact(request).await };
+        let request = v1::CompactRequest { revision, write_options: convert::write_options(&options) };
+        if !options.guards.is_empty() {
+            return self.write(options, &request, send, answer::compact).await;
+        }
+        // Do not open a session: compacting twice is harmless, and a cluster that is low on disk space
+        // would refuse to create one.
+        let mut plan = self.plan(Kind::IdempotentWrite, Route::Leader, options)?;
+        // A copy could be refused because the first attempt has succeeded.
+        plan.may_hedge = false;
+        let answered = self.call(&plan, || request.clone(), send).await?;
+        let answer = answer::compact(answered.message)?;
+        self.learn_term(&answered.endpoint, &answer.header)?;
+        Ok(answer)
     }
-}
 
-impl Client {
     /// Sends a write that can go through the pipeline.
     async fn write_kv<R: Pipelined + WriteMessage, T>(
         &self,
@@ -131,20 +128,16 @@ impl Client {
         self.write(options, request, send, convert).await
     }
 
-    /// Implements [`Hooks::leased_txn`](crate::api::Hooks::leased_txn).
-    pub(crate) fn send_leased_txn(
+    pub(crate) async fn send_leased_txn(
         &self,
         grant: Grant,
         txn: Txn,
         options: CallOptions,
-    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
-        self.in_task(move |client| async move {
-            let txn = v1::TxnRequest { txn: Some(txn.into()), write_options: None };
-            let request = v1::LeasedTxnRequest { grant: Some(grant.into()), txn: Some(txn) };
-            let send =
-                |to: Transport, request| async move { LeasedKvClient::new(to.channel).txn(request).await };
-            client.write(options, &request, send, answer::txn).await
-        })
+    ) -> Result<WriteAnswer<TxnResult>, Error> {
+        let txn = v1::TxnRequest { txn: Some(txn.into()), write_options: None };
+        let request = v1::LeasedTxnRequest { grant: Some(grant.into()), txn: Some(txn) };
+        let send = |to: Transport, request| async move { LeasedKvClient::new(to.channel).txn(request).await };
+        self.write(options, &request, send, answer::txn).await
     }
 
     /// Updates the cluster view from the answer to a read. The member at `endpoint` served the read itself

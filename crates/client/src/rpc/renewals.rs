@@ -84,7 +84,7 @@ impl Unanswered {
 
 impl Client {
     /// Renews one lease now.
-    pub(super) async fn renew_alone(&self, id: LeaseId, options: CallOptions) -> Outcome {
+    pub(crate) async fn renew_alone(&self, id: LeaseId, options: CallOptions) -> Outcome {
         let leases = Leases::default();
         let outcome = leases.lock().add(id);
 

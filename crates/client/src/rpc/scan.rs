@@ -3,7 +3,7 @@
 //! Only the start of a scan is retried. A stream that breaks later ends with an error. To resume, start a new
 //! scan just after the last key received, using the revision from the first scan's header.
 
-use std::{pin::Pin, time::Duration};
+use std::time::Duration;
 
 use futures::{Stream, StreamExt, TryStreamExt, future::BoxFuture, stream};
 use quorate_types::{CallOptions, Consistency, Error, Evidence, Header, KeyValue, Level, Scan};
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
-    Client,
+    Client, ScanAnswer,
     call::{Answered, Plan},
     connection::{pipeline::Transport, services},
     pb::{
@@ -19,38 +19,6 @@ use crate::{
         v1,
     },
 };
-
-/// A scan in progress. Returned by [`Client::scan`].
-///
-/// ```
-/// # use quorate_client as quorate;
-/// use quorate::{Revision, ScanAnswer};
-///
-/// fn watch_from(scan: &ScanAnswer) -> Revision {
-///     scan.header.revision + 1
-/// }
-/// ```
-pub struct ScanAnswer {
-    /// The member serving the scan. `revision` is the revision of the whole scan.
-    pub header: Header,
-    /// The consistency level that was served, with its proof.
-    pub evidence: Evidence,
-    /// The pairs in key order. The scan is complete if the stream ends without an error.
-    pub chunks: ScanStream,
-}
-
-/// The chunks of a scan, about 256 KiB each. The stream ends after the first error.
-///
-/// ```
-/// # use quorate_client as quorate;
-/// use futures::TryStreamExt;
-/// use quorate::{Error, KeyValue, ScanStream};
-///
-/// async fn read_all(chunks: ScanStream) -> Result<Vec<KeyValue>, Error> {
-///     chunks.try_concat().await
-/// }
-/// ```
-pub type ScanStream = Pin<Box<dyn Stream<Item = Result<Vec<KeyValue>, Error>> + Send>>;
 
 impl Client {
     /// Streams all pairs of a range at one revision. The timeout limits the wait for each chunk,

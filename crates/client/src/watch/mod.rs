@@ -1,4 +1,4 @@
-//! [`WatchApi`] over gRPC. Watches survive member failures.
+//! Watches, which survive member failures.
 //!
 //! All watches of a client share one stream to one member, so a thousand watches need only one call on one
 //! connection. If the stream is lost, each watch resumes on a new stream to another member (`resume`):
@@ -27,13 +27,7 @@ use tokio::sync::Notify;
 use self::resume::ResumingWatch;
 pub(super) use self::stream::SharedStream;
 use super::Client;
-use crate::api::{AsyncResult, WatchApi, WatchStream, started_watch};
-
-impl WatchApi for Client {
-    fn watch_with(&self, watch: Watch) -> impl AsyncResult<WatchStream> {
-        self.start_watch(watch, Arc::default())
-    }
-}
+use crate::streams::{WatchStream, started_watch};
 
 impl Client {
     /// Starts a watch that asks its member for its progress whenever `prompt` is notified.

@@ -300,7 +300,7 @@ mod tests {
             deadline: Instant::now() + Duration::from_secs(60),
             origin: Origin::Client(client),
             caller: quorate_store::state::Caller::Trusted,
-            patience: Patience::FailsOver,
+            patience: Patience::of(Origin::Client(client)),
             queues_until: None,
             permit: None,
             end: None,

@@ -34,7 +34,12 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::{base::Base, call::Call, handles::Handles, lifecycle::Tasks};
+use crate::{
+    base::Base,
+    call::{Call, LeaderWait},
+    handles::Handles,
+    lifecycle::Tasks,
+};
 
 /// A member has caught up if it is at most this many log entries behind. The leader can send that many in a
 /// fraction of a second.
@@ -119,10 +124,6 @@ impl LeaderSearch<'_> {
         debug!(request_id = self.call.request_id, %error, "waiting for a leader");
         self.call.pause(self.changes.next(self.give_up)).await?;
         self.check_time(error)
-    }
-
-    pub fn ends_at(&self) -> Instant {
-        self.give_up
     }
 
     /// Returns `error` if the search has timed out.
@@ -356,18 +357,21 @@ impl LeaderTracker {
         }
     }
 
-    /// Starts a search for a leader on behalf of `call`. It lasts for a few elections, if the call's deadline allows. For
-    /// a client that can ask another member, that time counts from when this member lost its leader.
+    /// Starts a search for a leader on behalf of `call`. It lasts as long as the call's [`LeaderWait`] and its deadline allow.
     ///
     /// # Errors
     /// `NoLeader` if the time is over already, or `NoQuorum` on a leader.
     pub fn search_leader<'a>(&self, call: &'a Call) -> Result<LeaderSearch<'a>, Error> {
-        let waited = if call.origin.fails_over() { self.leaderless_for() } else { Duration::ZERO };
+        let waited = match call.patience.for_leader {
+            LeaderWait::FromOutage => self.leaderless_for(),
+            LeaderWait::FromCall | LeaderWait::None => Duration::ZERO,
+        };
         let left = self.timeouts().leader_search().saturating_sub(waited);
         if left.is_zero() {
             return Err(self.outage_error());
         }
 
+        let left = if call.patience.for_leader == LeaderWait::None { Duration::ZERO } else { left };
         let give_up = call.deadline.min(Instant::now() + left);
         Ok(LeaderSearch { changes: self.changes(), give_up, is_in_outage: !waited.is_zero(), call })
     }

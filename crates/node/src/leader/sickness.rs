@@ -4,7 +4,7 @@ use quorate_raft::health::Sickness;
 use quorate_types::Error;
 
 use super::LeaderTracker;
-use crate::call::{Call, Origin, Patience};
+use crate::call::{Call, SickMember};
 
 impl LeaderTracker {
     /// Returns the member's sickness, if its clients are better off elsewhere.
@@ -12,16 +12,11 @@ impl LeaderTracker {
         self.health.sickness().filter(|_| !self.leads())
     }
 
-    /// Refuses a read that would have to wait for a sick follower, if the client can move to another member or this
-    /// member is stuck. Reads of the embedding application are never refused here.
+    /// Refuses a read that would have to wait for a sick follower, unless the call puts up with that.
     pub fn check_is_fit_to_read(&self, call: &Call) -> Result<(), Error> {
-        match self.sickness_to_avoid() {
-            Some(_) if call.origin == Origin::Program => Ok(()),
-            Some(sickness) if call.patience == Patience::FailsOver || sickness.is_stuck => {
-                Err(self.sick_error())
-            }
-            _ => Ok(()),
-        }
+        let Some(sickness) = self.sickness_to_avoid() else { return Ok(()) };
+        let needed = if sickness.is_stuck { SickMember::Serves } else { SickMember::ServesUnlessStuck };
+        if call.patience.for_sickness >= needed { Ok(()) } else { Err(self.sick_error()) }
     }
 
     pub fn sick_error(&self) -> Error {

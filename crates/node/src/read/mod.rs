@@ -3,12 +3,11 @@
 //! `level` decides what a read waits for. `index` obtains a read index from the leader, which relies on
 //! a quorum or on its `leader_lease`; `quorum` saves that round in a cluster of three. `local` keeps the
 //! lease that lets a member answer without any of that. `staleness` bounds the age of the local state, and `touch` says
-//! when that is too old for watches. `data` then reads the pairs. In an outage, the embedding program's reads wait for `leader_probe`.
+//! when that is too old for watches. `data` then reads the pairs.
 
 mod data;
 pub mod index;
 mod leader_lease;
-mod leader_probe;
 mod level;
 mod local;
 mod quorum;
@@ -50,7 +49,6 @@ pub struct Reads {
     read_leases: Arc<ReadLeases>,
     admission: Arc<Admission>,
     read_index: ReadIndex,
-    leader_probe: leader_probe::LeaderProbe,
     touch_alerts: watch::Sender<()>,
 }
 
@@ -81,14 +79,12 @@ impl Reads {
             read_leases: handles.read_leases.clone(),
             admission: handles.admission.clone(),
             read_index: ReadIndex { by_quorum, by_lease, lease, staleness: Default::default() },
-            leader_probe: Default::default(),
             touch_alerts: Default::default(),
         });
         let quorum_reads = mutants::inject(&reads, quorum_reads);
         tasks.add("quorum reads", reads.clone().confirm_batches(Proof::Quorum, quorum_reads));
         tasks.add("lease reads", reads.clone().confirm_batches(Proof::Lease, lease_reads));
         tasks.add("staleness bounds", renewal::renew_staleness_bound(reads.clone()));
-        tasks.add("search for a leader", leader_probe::look_for_leader(reads.clone()));
         tasks.add("alerts for watches", touch::alert_while_out_of_touch(reads.clone()));
         tasks.add_finite("readiness", recovery::become_ready(reads.clone(), handles.identity.clone()));
         if config.local_reads {

@@ -4,12 +4,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_client::api::{AsyncResult, LeaseApi};
 use quorate_raft::{peer_clients::LeaseTime, wire::LeaseRequest};
 use quorate_store::state::{Denial, GrantLease, LeaseKeys, LeaseRecord, Need, Operation, OwnersPage, View};
 use quorate_types::{
     CallOptions, Error, Grant, Granted, Header, KeptAlive, KeyRange, LeaseId, LeaseInfo, LeaseList,
-    LeaseOwner, LeaseSummary, Level, Revoked, WriteAnswer,
+    LeaseOwner, LeaseSummary, Level, WriteAnswer,
 };
 use tokio::task::yield_now;
 
@@ -19,11 +18,10 @@ use super::{
 };
 use crate::{
     Node,
-    admission::Permit,
-    call::{Call, Origin, boxed, cooperate},
+    call::{Call, cooperate},
 };
 
-/// The maximum number of leases returned by one call to [`LeaseApi::leases`].
+/// The maximum number of leases returned by one call to [`Node::list_leases`].
 const LIST_MAX: u64 = 10_000;
 
 /// A list looks at this many leases, or at as many as it still needs, before it lets other tasks run.
@@ -43,82 +41,69 @@ pub enum Renewal {
     CatchUp,
 }
 
-impl LeaseApi for Node {
-    fn grant(&self, grant: Grant, options: CallOptions) -> impl AsyncResult<WriteAnswer<Granted>> {
-        self.grant_for(Requester::Native, grant, options)
-    }
-
-    fn revoke(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<WriteAnswer<Revoked>> {
-        boxed(async move { self.write(Operation::Revoke(lease), options, result_of!(Revoke)).await })
-    }
-
-    fn keep_alive(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<KeptAlive> {
-        self.renew(lease, Renewal::Plain, options)
-    }
-
-    fn time_to_live(
+impl Node {
+    pub(crate) async fn lease_info(
         &self,
         lease: LeaseId,
         keys_after: Option<Bytes>,
         options: CallOptions,
-    ) -> impl AsyncResult<LeaseInfo> {
-        boxed(async move {
-            let node = &self.inner;
-            let mut call = self.enter(options).await?;
-            let _permit = self.held_for_leader(node.admission.read_or_queue(&mut call).await?);
-            node.leadership.check_is_fit_to_read(&call)?;
+    ) -> Result<LeaseInfo, Error> {
+        let node = &self.inner;
+        let mut call = self.enter(options).await?;
+        let _permit = node.admission.read_or_queue(&mut call).await?;
+        node.leadership.check_is_fit_to_read(&call)?;
 
-            // Only the leader knows the remaining time.
-            let request = LeaseRequest { lease, renew: false };
-            let LeaseTime { read_index, remaining } = self.lease_time(request, &call).await?;
+        // Only the leader knows the remaining time.
+        let request = LeaseRequest { lease, renew: false };
+        let LeaseTime { read_index, remaining } = node.leases.lease_time(request, &call).await?;
 
-            // The rest comes from this member's state, once that is as new as the leader's answer.
-            node.applied.wait_for(read_index.index, &call).await?;
-            let record = node.state.lease(lease).ok_or(Error::LeaseNotFound(lease))?;
-            let key_count = self.visible_key_count(lease);
-            let page = match keys_after {
-                Some(after) => self.keys_of_lease(lease, &after)?,
-                None => LeaseKeys::default(),
-            };
+        // The rest comes from this member's state, once that is as new as the leader's answer.
+        node.applied.wait_for(read_index.index, &call).await?;
+        let record = node.state.lease(lease).ok_or(Error::LeaseNotFound(lease))?;
+        let key_count = self.visible_key_count(lease);
+        let page = match keys_after {
+            Some(after) => self.keys_of_lease(lease, &after)?,
+            None => LeaseKeys::default(),
+        };
 
-            Ok(LeaseInfo {
-                header: node.header(call.request_id, &node.state.view()),
-                id: lease,
-                ttl: Duration::from_millis(record.ttl_ms),
-                remaining,
-                session: record.session,
-                key_count,
-                keys: page.keys,
-                more: page.more,
-            })
+        Ok(LeaseInfo {
+            header: node.header(call.request_id, &node.state.view()),
+            id: lease,
+            ttl: Duration::from_millis(record.ttl_ms),
+            remaining,
+            session: record.session,
+            key_count,
+            keys: page.keys,
+            more: page.more,
         })
     }
 
-    fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList> {
-        boxed(async move {
-            let node = &self.inner;
-            let mut call = self.enter(options).await?;
-            let (_permit, _) = self.admit_and_prove(Level::Linearizable.into(), &mut call).await?;
+    pub(crate) async fn list_leases(
+        &self,
+        after: LeaseId,
+        limit: u64,
+        options: CallOptions,
+    ) -> Result<LeaseList, Error> {
+        let node = &self.inner;
+        let mut call = self.enter(options).await?;
+        let (_permit, _) = self.admit_and_prove(Level::Linearizable.into(), &mut call).await?;
 
-            // Read one lease more than the limit, to learn whether more follow.
-            let limit = if limit == 0 { LIST_MAX } else { limit.min(LIST_MAX) } as usize;
-            let (mut records, view) = self.visible_leases(after, limit + 1).await?;
-            let more = records.len() > limit;
-            records.truncate(limit);
+        // Read one lease more than the limit, to learn whether more follow.
+        let limit = if limit == 0 { LIST_MAX } else { limit.min(LIST_MAX) } as usize;
+        let (mut records, view) = self.visible_leases(after, limit + 1).await?;
+        let more = records.len() > limit;
+        records.truncate(limit);
 
-            let summary = |record: LeaseRecord| LeaseSummary {
-                id: record.lease,
-                ttl: Duration::from_millis(record.ttl_ms),
-                session: record.session,
-                key_count: self.visible_key_count(record.lease),
-            };
-            let leases = records.into_iter().map(summary).collect();
-            Ok(LeaseList { header: node.header(call.request_id, &view), leases, more })
-        })
+        let summary = |record: LeaseRecord| LeaseSummary {
+            id: record.lease,
+            ttl: Duration::from_millis(record.ttl_ms),
+            session: record.session,
+            key_count: self.visible_key_count(record.lease),
+        };
+        let leases = records.into_iter().map(summary).collect();
+        Ok(LeaseList { header: node.header(call.request_id, &view), leases, more })
     }
-}
 
-impl Node {
     /// Notes that a client port opens, so that other programs may hold leases.
     pub fn expect_clients(&self) {
         self.inner.leases.expect_clients();
@@ -138,9 +123,9 @@ impl Node {
             // Wait for other renewals first, so that the wait holds no permit.
             node.leases.gather_renewals(self.origin).await;
 
-            let permit = self.held_for_leader(node.admission.urgent_read(&call)?);
+            let permit = node.admission.urgent_read(&call)?;
             let request = LeaseRequest { lease, renew: true };
-            let LeaseTime { read_index, remaining } = self.lease_time(request, &call).await?;
+            let LeaseTime { read_index, remaining } = node.leases.lease_time(request, &call).await?;
 
             // Renewals that wait for a slow disk must not use up the permits of those that do not.
             drop(permit);
@@ -155,16 +140,6 @@ impl Node {
         })
     }
 
-    /// Returns the permit to hold while the leader is asked. The program's calls hold none, because they wait out an outage.
-    fn held_for_leader(&self, permit: Permit) -> Option<Permit> {
-        (!self.patience.waits()).then_some(permit)
-    }
-
-    /// Asks the leader about a lease.
-    async fn lease_time(&self, request: LeaseRequest, call: &Call) -> Result<LeaseTime, Error> {
-        self.outlast(call, || self.inner.leases.lease_time(request, call)).await
-    }
-
     /// Grants a lease, by the rules for ids of the requester's API.
     pub(super) fn grant_for(
         &self,
@@ -175,20 +150,15 @@ impl Node {
         Box::pin(async move {
             cooperate().await;
 
-            // An older format refuses some of etcd's ids, and generates ids that JavaScript rounds. Neither affects the
-            // embedding program. It skips this read, which could fail in an outage that its write would outlast.
-            if self.origin == Origin::Program {
-                self.await_first_log_format(&mut options).await?;
-            } else {
-                self.confirm_log_format(SKIPPING_FORMAT, &mut options).await?;
-            }
+            // An older format refuses some of etcd's ids, and generates ids that JavaScript rounds.
+            self.confirm_log_format(SKIPPING_FORMAT, &mut options).await?;
 
             let operation = self.grant_operation(requester, grant)?;
             self.write(operation, options, result_of!(Grant)).await
         })
     }
 
-    pub(super) fn grant_operation(&self, requester: Requester, grant: Grant) -> Result<Operation, Error> {
+    pub(crate) fn grant_operation(&self, requester: Requester, grant: Grant) -> Result<Operation, Error> {
         if grant.session && grant.id != 0 {
             return Err(Error::Invalid(format!(
                 "id is {}: the cluster chooses session ids so that they are never reused; use 0",

@@ -1,6 +1,6 @@
 //! What an operator asks of one member's data: a hash of it, or smaller files.
 
-use futures::future::{BoxFuture, ready};
+use futures::future::BoxFuture;
 use quorate_store::state::{Need, RevisionHash};
 use quorate_types::{CallOptions, Error, Header, Revision};
 
@@ -36,7 +36,7 @@ impl Node {
         Box::pin(async move {
             let node = &self.inner;
             let mut call = self.enter(CallOptions::default()).await?;
-            self.outlast(&call, || ready(node.reads.check_has_caught_up())).await?;
+            node.reads.check_has_caught_up()?;
             self.check(Need::Root)?;
             let permit = node.admission.read_or_queue(&mut call).await?;
             let state = node.state.clone();

@@ -1,18 +1,12 @@
-//! Changes the cluster's members or its leader, and lets this member leave.
+//! Changes the cluster's members or its leader.
 
-use std::time::Duration;
-
-use futures::{FutureExt, future::BoxFuture};
+use futures::future::BoxFuture;
 use quorate_audit::AuditedCall;
 use quorate_common::pb::v1::{ChangeMembersRequest, ChangeMembersResponse as ChangedMembers};
 use quorate_raft::peer_clients::PeerClient;
 use quorate_types::{CallOptions, Error, MemberChange, NodeId};
-use tokio::time::{Instant, sleep};
 
 use crate::{Node, leader::without_leaders_end};
-
-/// The pause before a member asks again to be removed.
-const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Node {
     /// Changes the cluster's membership or leader.
@@ -45,11 +39,9 @@ impl Node {
 
             // Wait for the answer even if the leader changes, because only the answer shows whether the change
             // took effect.
-            let attempt = || {
-                call.outcome("the membership change", node.leadership.call_leader(call, &here, &there))
-                    .map(|changed| changed?.map_err(without_leaders_end))
-            };
-            let changed = self.outlast(call, attempt).await;
+            let changing = node.leadership.call_leader(call, &here, &there);
+            let changed = call.outcome("the membership change", changing).await;
+            let changed = changed.and_then(|changed| changed.map_err(without_leaders_end));
             if let Some(line) = &mut line {
                 line.ended(&changed);
             }
@@ -64,53 +56,6 @@ impl Node {
             let call = self.enter(CallOptions { timeout, ..CallOptions::default() }).await?;
             self.inner.changes.hand_over_to(0, &call).await.map(|handed| handed.id)
         })
-    }
-
-    /// Hands the program's locks over, and removes this member from its cluster.
-    pub fn leave(&self) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(async move {
-            self.inner.changes.check_others_suffice().await?;
-
-            // The locks end first, because a removed member can no longer release them.
-            let deadline = Instant::now() + self.config().shutdown_timeout;
-            let left = match self.inner.holders.dismiss(deadline).await {
-                0 => self.remove_itself().await,
-                leases => Err(Error::ChangeRefused(format!(
-                    "the program still has locks or leases ({leases}) after shutdown_timeout: drop them, and leave again"
-                ))),
-            };
-
-            if left.is_err() {
-                self.inner.holders.readmit();
-            }
-            left
-        })
-    }
-
-    /// Repeats the request for up to `default_timeout`, for example while another member leaves.
-    async fn remove_itself(&self) -> Result<(), Error> {
-        let id = self.id();
-        let deadline = Instant::now() + self.config().default_timeout;
-
-        loop {
-            let removed = if self.inner.base.lifecycle.is_ready() {
-                self.change_members(MemberChange::Remove(id), false, CallOptions::default()).await
-            } else {
-                // It may still be replacing a member, which would then stay behind.
-                Err(Error::NotReady("it cannot leave its cluster yet".to_owned()))
-            };
-
-            // The answer can be lost, because nobody talks to a removed member.
-            if removed.is_ok() || self.is_removed() || *self.inner.peer_clients.removal().borrow() {
-                return self.inner.identity.record_removed().map_err(Error::from);
-            }
-
-            self.inner.base.lifecycle.end().check()?;
-            if removed.as_ref().is_err_and(Error::is_invalid) || Instant::now() >= deadline {
-                return removed.map(drop);
-            }
-            sleep(LEAVE_RETRY_INTERVAL).await;
-        }
     }
 
     /// Returns the peer address of member `id` if that member, or any other, has it in its `peers`. After its

@@ -4,11 +4,12 @@
 
 use quorate_store::state::{self, Need, View};
 use quorate_types::{CallOptions, Consistency, Error, Evidence, Range, RangeAnswer, RangeResult};
+use tokio::task::unconstrained;
 
-use crate::{Node, call::Call};
+use crate::{Node, admission::Permit, call::Call};
 
 impl Node {
-    pub(super) async fn read_range(
+    pub(crate) async fn read_range(
         &self,
         range: Range,
         consistency: Consistency,
@@ -23,39 +24,17 @@ impl Node {
         self.answer_range(&range, read, proof, call)
     }
 
-    /// Whether a get can be expected to wait only once, for its proof. A further step, such as a slow read or another
-    /// attempt, needs a task, or it would not begin while the program does not poll the get.
-    pub(super) fn gets_in_one_step(&self) -> bool {
-        let node = &self.inner;
-        !node.state.has_slow_reads() && node.base.lifecycle.is_ready() && !self.is_contact_overdue()
-    }
-
-    /// Reads one key for the embedding program. It holds nothing while it waits for its proof, so it needs no task, which
-    /// would cost more than the read.
-    pub(super) async fn get_for_program(
+    /// Admits a read, and proves its consistency level.
+    pub(crate) async fn admit_and_prove(
         &self,
-        range: Range,
         consistency: Consistency,
-        options: CallOptions,
-    ) -> Result<RangeAnswer, Error> {
-        let mut call = self.enter(options).await?;
-        state::validate_range(&range, self.limits())?;
-        let proof = self.prove_despite_outage(consistency, &call).await?;
-
-        if self.inner.state.is_cheap(&range) {
-            let _permit = self.inner.admission.urgent_read(&call)?;
-            return self.answer_range(&range, self.inner.reads.read_at_once(&range)?, proof, call);
-        }
-
-        self.call(move |node| async move {
-            let permit = node.inner.admission.read_or_queue(&mut call).await?;
-            let read = node.inner.reads.read_range(&range, &permit, &call).await?;
-            node.answer_range(&range, read, proof, call)
-        })
-        .await
+        call: &mut Call,
+    ) -> Result<(Permit, Evidence), Error> {
+        let permit = unconstrained(self.inner.admission.read_or_queue(call)).await?;
+        Ok((permit, unconstrained(self.inner.reads.prove_level(consistency, call)).await?))
     }
 
-    fn answer_range(
+    pub(crate) fn answer_range(
         &self,
         range: &Range,
         (result, view): (RangeResult, View),

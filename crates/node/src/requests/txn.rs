@@ -13,7 +13,10 @@ use quorate_types::{
 };
 use tokio::time::Instant;
 
-use super::pairs::{Fetched, PairReader};
+use super::{
+    pairs::{Fetched, PairReader},
+    write::typed,
+};
 use crate::{Node, admission::ReadQueue, call::Origin};
 
 /// The answer to a transaction, with the evidence if it was served as a read.
@@ -31,11 +34,11 @@ impl Node {
         options: CallOptions,
     ) -> BoxFuture<'_, Result<Transacted, Error>> {
         Box::pin(async move {
-            if op.is_read_only() && options.guards.is_empty() && options.session.is_none() {
+            if is_read(&op, &options) {
                 let (answer, evidence) = Box::pin(self.read_only(op, consistency, options)).await?;
                 return Ok((answer, Some(evidence)));
             }
-            Ok((self.write_and_fetch(op, options).await?, None))
+            Ok((self.write_and_fetch(op, options, |op, options| self.write_any(op, options)).await?, None))
         })
     }
 
@@ -46,9 +49,8 @@ impl Node {
         options: CallOptions,
         extract: impl FnOnce(TxnResult) -> Result<T, Error>,
     ) -> Result<WriteAnswer<T>, Error> {
-        let (WriteAnswer { header, result, write }, _) =
-            self.transact(op, Consistency::default(), options).await?;
-        Ok(WriteAnswer { header, result: extract(result.whole().await?)?, write })
+        let (answer, _) = self.transact(op, Consistency::default(), options).await?;
+        whole(answer, extract).await
     }
 
     /// Evaluates a transaction that only reads. The log position in the answer is the one that it was read at.
@@ -92,10 +94,12 @@ impl Node {
         Ok((WriteAnswer { header, result, write }, evidence))
     }
 
-    async fn write_and_fetch(
+    /// Lets `write` apply the operation, and reads its answer from the history if that is large.
+    pub(crate) async fn write_and_fetch<F: Future<Output = Result<WriteAnswer<Outcome>, Error>>>(
         &self,
         op: Operation,
         options: CallOptions,
+        write: impl FnOnce(Operation, CallOptions) -> F,
     ) -> Result<WriteAnswer<Fetched>, Error> {
         let (plan, kind) = (plan_of(&op)?, discriminant(&outcome_of(&op)));
         let (timeout, began) = (options.timeout, Instant::now());
@@ -107,7 +111,7 @@ impl Node {
             outcome => outcome.into_results().ok().map(|result| (result, false)),
         };
         let WriteAnswer { header, result: (result, is_deferred), write } =
-            self.write(op, options, results).await?;
+            typed(write(op, options).await?, results)?;
         if !is_deferred {
             return Ok(WriteAnswer { header, result: Fetched::Whole(result), write });
         }
@@ -151,6 +155,20 @@ impl Node {
         let results = results.await.map_err(|error| reader.failed(error))?;
         Ok(Fetched::new(results, reader))
     }
+}
+
+/// Whether an operation needs no log entry.
+pub(crate) fn is_read(op: &Operation, options: &CallOptions) -> bool {
+    op.is_read_only() && options.guards.is_empty() && options.session.is_none()
+}
+
+/// Reads all pairs of an answer, and returns what `extract` makes of the results.
+pub(crate) async fn whole<T>(
+    answer: WriteAnswer<Fetched>,
+    extract: impl FnOnce(TxnResult) -> Result<T, Error>,
+) -> Result<WriteAnswer<T>, Error> {
+    let WriteAnswer { header, result, write } = answer;
+    Ok(WriteAnswer { header, result: extract(result.whole().await?)?, write })
 }
 
 fn plan_of(op: &Operation) -> Result<Plan, Error> {

@@ -2,14 +2,14 @@
 //! watches from its applied state, so they do not require a leader.
 
 use std::{
-    future::{self, Future},
+    future::Future,
     pin::Pin,
     sync::Arc,
     task::{Poll, ready},
 };
 
-use futures::{Stream, StreamExt, TryStreamExt, future::BoxFuture, stream};
-use quorate_client::api::{AsyncResult, WatchApi, WatchStream, started_watch};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
+use quorate_client::{WatchStream, backend::started_watch};
 use quorate_store::state::{self, Need};
 use quorate_types::{CallOptions, Error, Header, Limit, Range, Watch, WatchUpdate};
 use quorate_watch::{Output, ProgressRequest, wire_bytes};
@@ -18,10 +18,7 @@ use tokio::{
     task::{coop::poll_proceed, yield_now},
 };
 
-use crate::{
-    Node,
-    call::{Origin, boxed},
-};
+use crate::{Node, call::Origin};
 
 /// The maximum size of one revision's events for an in-process watch with `prev_kv`. The previous key-value
 /// pairs are loaded separately for each such watch. Other watches need no limit, because their events are no
@@ -40,14 +37,6 @@ pub struct RevisionLimit {
     pub bytes: usize,
 }
 
-impl WatchApi for Node {
-    /// A watch with [`Watch::prev_kv`] ends with [`Error::TooLarge`] when a revision exceeds 1
-    /// GiB, previous pairs included.
-    fn watch_with(&self, watch: Watch) -> impl AsyncResult<WatchStream> {
-        boxed(async move { Ok(self.start_watch(watch).await?.0) })
-    }
-}
-
 impl Node {
     /// The number of open watches on this member.
     pub fn watch_count(&self) -> usize {
@@ -59,28 +48,15 @@ impl Node {
         self.inner.watches.bounds().preferred_revision_bytes()
     }
 
-    /// Starts a watch that reports its progress whenever `prompt` is notified.
-    pub(crate) fn start_prompted_watch(
+    /// Starts a watch that also reports its progress whenever `prompt` is notified. With [`Watch::prev_kv`], it ends with
+    /// [`Error::TooLarge`] when a revision exceeds 1 GiB, previous pairs included.
+    pub(crate) async fn start_watch(
         &self,
-        watch: Watch,
-        prompt: Arc<Notify>,
-    ) -> BoxFuture<'_, Result<WatchStream, Error>> {
-        Box::pin(async move {
-            let (updates, progress) = self.start_watch(watch).await?;
-            let relay = async move {
-                loop {
-                    prompt.notified().await;
-                    progress.send();
-                }
-            };
-            // The relay never ends. It runs whenever the stream is polled.
-            Ok(updates.take_until(relay).boxed())
-        })
-    }
-
-    async fn start_watch(&self, mut watch: Watch) -> Result<(WatchStream, ProgressRequest), Error> {
+        mut watch: Watch,
+        prompt: Option<Arc<Notify>>,
+    ) -> Result<WatchStream, Error> {
         let call = self.enter(CallOptions::default()).await?;
-        self.outlast(&call, || future::ready(self.inner.reads.check_is_recovered())).await?;
+        self.inner.reads.check_is_recovered()?;
         self.authorize(Need::Read(&watch.keys), call.deadline).await?;
         watch.progress_interval.take_if(|interval| interval.is_zero());
         if watch.start_revision == 0 {
@@ -93,7 +69,17 @@ impl Node {
         let node = self.clone();
         let mut updates = limit.join_parts(outputs).map_ok(move |output| node.watch_update(output));
         let first = updates.next().await.unwrap_or(Err(Error::ShuttingDown));
-        Ok((cooperative(started_watch(first, updates.boxed())?), progress))
+        let updates = cooperative(started_watch(first, updates.boxed())?);
+
+        let Some(prompt) = prompt else { return Ok(updates) };
+        let relay = async move {
+            loop {
+                prompt.notified().await;
+                progress.send();
+            }
+        };
+        // The relay never ends. It runs whenever the stream is polled.
+        Ok(updates.take_until(relay).boxed())
     }
 }
 
@@ -144,7 +130,7 @@ impl RevisionLimit {
 }
 
 impl Node {
-    /// Starts a watch. Unlike [`WatchApi::watch_with`] it adds no headers. Use the returned handle to request
+    /// Starts a watch. Unlike a store's `watch`, it adds no headers. Use the returned handle to request
     /// progress reports. Without a `limit`, large revisions are sent in parts. With a `limit`, each revision
     /// is sent whole, and a revision that exceeds the limit ends the stream with `TooLarge`. A start beyond the cluster's
     /// next revision ends it with `FutureRevision`.

@@ -4,7 +4,7 @@ use std::mem;
 
 use quorate_audit::Line;
 use quorate_raft::types::Proposal;
-use quorate_store::state::{self, Applied, Command, Need, Operation, Outcome, Part, Parts};
+use quorate_store::state::{self, Applied, Command, Need, Operation, Outcome};
 use quorate_telemetry::stages::Stage;
 use quorate_types::{CallOptions, Error, Header, WriteAnswer, WriteEvidence};
 use tokio::{
@@ -12,7 +12,6 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::exactly_once::needs_session;
 use crate::{
     Node,
     call::{Call, Origin},
@@ -27,7 +26,7 @@ macro_rules! result_of {
         }
     };
 }
-pub(super) use result_of;
+pub(crate) use result_of;
 
 impl Node {
     /// Applies an operation to the replicated state. `result` extracts the result from the outcome.
@@ -38,31 +37,18 @@ impl Node {
         options: CallOptions,
         result: impl FnOnce(Outcome) -> Option<T>,
     ) -> Result<WriteAnswer<T>, Error> {
-        let WriteAnswer { header, result: outcome, write } = self.write_any(op, options).await?;
-        let result = result(outcome).ok_or_else(|| wrong_kind(write.deduplicated))?;
-        Ok(WriteAnswer { header, result, write })
+        typed(self.write_any(op, options).await?, result)
     }
 
     /// The part of [`Node::write`] that is not generic, so that all kinds of write share one copy.
-    async fn write_any(
+    pub(super) async fn write_any(
         &self,
         op: Operation,
-        mut options: CallOptions,
+        options: CallOptions,
     ) -> Result<WriteAnswer<Outcome>, Error> {
         let node = &self.inner;
-        let session = options.session;
-        let guards = mem::take(&mut options.guards);
-        let mut call = self.enter(options).await?;
-        let command =
-            Command { request_id: call.request_id.clone(), session, guards, caller: self.caller.clone(), op };
-
-        // Validate first, so that an invalid request takes no permit.
-        state::validate_command(&command, self.limits())?;
-
-        // No client port bounds the memory of the program's writes, each of which is copied into a log entry.
-        let bytes = if self.patience.waits() { bytes_put(&command.op) } else { 0 };
-        let upload = unconstrained(node.uploads.admit(bytes, call.deadline)).await?;
-        call.permit = Some(unconstrained(node.admission.write_or_queue(&mut call)).await?.held());
+        let (command, mut call) = self.begin_write(op, options).await?;
+        self.admit_write(&mut call).await?;
 
         let mut line = self.audited.as_ref().and_then(|audited| audited.command(&command));
         if let Some(line) = &mut line {
@@ -71,34 +57,57 @@ impl Node {
 
         let began = Instant::now();
         let pending = node.base.measures.begin_proposal();
-        let proposed = if needs_session(&command, &call) {
-            // Boxed so that it does not inflate the future of every client's write.
-            Box::pin(unconstrained(self.propose_once(command, &call))).await
-        } else if self.patience.waits() {
-            Box::pin(self.propose_despite_outage(command, &call)).await
-        } else {
-            self.propose_despite_overload(command, &mut call).await
-        };
+        let proposed = self.propose_or_queue(command, &mut call).await;
         pending.end(&proposed);
 
         // The audit log records a failure too, so it comes before the error is returned.
         if let Some(mut line) = line {
             line.applied(&proposed);
         }
-        let Applied { outcome, revision, log_index, log_term, deduplicated } = proposed?;
-        node.applied.record_acknowledged(revision);
-        if let Some(upload) = upload {
-            upload.acknowledge();
-        }
+        let applied = proposed?;
 
         // A client of etcd expects that the member which answers a write has applied it.
         if matches!(call.origin, Origin::EtcdClient(_))
-            && !node.applied.has(log_index)
+            && !node.applied.has(applied.log_index)
             && !node.health.is_sick()
         {
             // The write is committed, so it is acknowledged even if this wait times out.
-            let _ = Box::pin(node.health.unless_stuck(node.applied.wait_for(log_index, &call))).await;
+            let _ = Box::pin(node.health.unless_stuck(node.applied.wait_for(applied.log_index, &call))).await;
         }
+        self.answer_write(applied, call, began)
+    }
+
+    /// Builds a write's command, and validates it. That comes first, so that an invalid request takes no permit.
+    pub(crate) async fn begin_write(
+        &self,
+        op: Operation,
+        mut options: CallOptions,
+    ) -> Result<(Command, Call), Error> {
+        let (session, guards) = (options.session, mem::take(&mut options.guards));
+        let call = self.enter(options).await?;
+
+        let (request_id, caller) = (call.request_id.clone(), self.caller.clone());
+        let command = Command { request_id, session, guards, caller, op };
+        state::validate_command(&command, self.limits())?;
+        Ok((command, call))
+    }
+
+    /// Takes a permit. If there is none, the call fails, unless it may queue.
+    pub(crate) async fn admit_write(&self, call: &mut Call) -> Result<(), Error> {
+        call.permit = Some(unconstrained(self.inner.admission.write_or_queue(call)).await?.held());
+        Ok(())
+    }
+
+    /// Builds the answer to a write whose proposal `began` then. A refusal by the state machine is an error.
+    pub(crate) fn answer_write(
+        &self,
+        applied: Applied,
+        call: Call,
+        began: Instant,
+    ) -> Result<WriteAnswer<Outcome>, Error> {
+        let node = &self.inner;
+        let Applied { outcome, revision, log_index, log_term, deduplicated } = applied;
+        node.applied.record_acknowledged(revision);
         node.base.stages.record(Stage::Write, began.elapsed());
 
         if let Outcome::Refused(refusal) = outcome {
@@ -118,7 +127,7 @@ impl Node {
 
     /// Proposes a command. A call that may queue tries again while the leader is overloaded, which is safe because the
     /// leader refuses before it appends.
-    async fn propose_despite_overload(&self, command: Command, call: &mut Call) -> Result<Applied, Error> {
+    async fn propose_or_queue(&self, command: Command, call: &mut Call) -> Result<Applied, Error> {
         let proposal = Proposal::new(command)?;
         let timeout = call.left();
         loop {
@@ -136,8 +145,9 @@ impl Node {
         }
     }
 
-    /// Tells the audit log whether a command can change anything. A forbidden command is still proposed, because
-    /// it may be a retry that must get its stored answer.
+    /// Tells the audit log whether a command can change anything, because only such a command is exempt from the log's limit
+    /// when its caller hangs up. A forbidden command is still proposed, because it may be a retry that must get its stored
+    /// answer.
     async fn foresee_effect(&self, line: &mut Line, command: &Command, call: &Call) -> Result<(), Error> {
         let may_change = || {
             let has_no_keys = matches!(command.op, Operation::Revoke(lease) if self.inner.state.lease_key_count(lease) == 0);
@@ -157,15 +167,19 @@ impl Node {
     }
 }
 
-/// Returns the size of the keys and values in an operation's puts.
-fn bytes_put(op: &Operation) -> usize {
-    let mut bytes = 0;
-    op.for_each_part(|part| {
-        if let Part::Put(put) = part {
-            bytes += put.key.len() + put.value.len();
-        }
-    });
-    bytes
+/// Extracts the result of a write from its outcome.
+pub(crate) fn typed<T>(
+    answer: WriteAnswer<Outcome>,
+    result: impl FnOnce(Outcome) -> Option<T>,
+) -> Result<WriteAnswer<T>, Error> {
+    let WriteAnswer { header, result: outcome, write } = answer;
+    let result = result(outcome).ok_or_else(|| wrong_kind(write.deduplicated))?;
+    Ok(WriteAnswer { header, result, write })
+}
+
+/// Extracts the result of a compaction.
+pub(crate) fn compacted(outcome: Outcome) -> Option<()> {
+    matches!(outcome, Outcome::Compact).then_some(())
 }
 
 /// The error for an outcome that belongs to another kind of request.

@@ -3,13 +3,14 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use futures::FutureExt;
-use quorate_client::recipes::Holders;
+use quorate_client::backend::Holders;
 use quorate_common::env::is_simulated;
 use quorate_raft::{state_machine::Applier, types::Raft};
 use quorate_types::Error;
 use quorate_watch::Hub;
 
 use super::Starting;
+use crate::embedded::ProgramState;
 use crate::{
     Inner, auth, backup,
     capacity::Capacity,
@@ -59,6 +60,7 @@ pub fn assemble(
         MembershipChanges::new(handles, raft, &leadership, &reads, &identity_monitor, calls, &mut tasks);
     let monitor = Monitor::new(handles, &leadership, &mut tasks);
     let comparison = Comparison::new(handles, &leadership, &mut tasks);
+    let program = ProgramState::new(handles, holders, &leadership, &reads, &mut tasks);
     add_upkeep(handles, &mut tasks);
 
     let inner = Arc::new(Inner {
@@ -88,12 +90,7 @@ pub fn assemble(
         watches: handles.watches.clone(),
         identity: handles.identity.clone(),
         audit_log: handles.audit_log.clone(),
-        sessions: Default::default(),
-        holders,
-        uploads: Default::default(),
-        update_turns: Default::default(),
-        abandoned: Default::default(),
-        contention: handles.contention.clone(),
+        program,
         logins: Default::default(),
         tokens: Default::default(),
         backups: Default::default(),

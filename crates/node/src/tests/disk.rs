@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicU64;
 
 use futures::FutureExt;
 use openraft::{async_runtime::WatchReceiver, storage::RaftStateMachine};
-use quorate_client::api::LeaseApi;
+use quorate_client::{Store, api::LeaseApi};
 use quorate_raft::space::{Headroom, Purpose};
 use quorate_store::state::{EtcdOp, EtcdPut, EtcdTxn, Operation};
 use quorate_types::{Compare, CompareTarget, Delete, Grant, MemberChange, NewMember, Operator, Txn};
@@ -82,10 +82,11 @@ async fn comparisons_and_leases_cannot_use_up_the_space_for_deletes() {
 async fn an_open_session_does_not_keep_the_program_from_deleting_on_a_full_disk() {
     let cluster = Cluster::start(3, no_elections).await;
     let (leader, _) = cluster.roles().await;
-    write(&leader).await.expect("a write, which opens the session");
+    let program = crate::Embedded::new(leader.clone());
+    program.put("k", "v").await.expect("a write, which opens the session");
     cluster.disks.values().for_each(|disk| disk.set_free(mib(100)));
     until("writes are refused", &leader, Result::is_err).await;
-    let deleted = leader.delete("k").prev_kv().timeout(SOON).await.expect("deletes succeed");
+    let deleted = program.delete("k").prev_kv().timeout(SOON).await.expect("deletes succeed");
     assert_eq!(deleted.result.prev_kvs.len(), 1);
 }
 

@@ -132,7 +132,8 @@ async fn a_moved_member_whose_peers_were_all_replaced_uses_its_join_addresses() 
 async fn a_shutdown_without_a_quorum_does_not_blame_the_program() {
     let cluster = Cluster::start(3, |config| config.shutdown_timeout = Duration::from_secs(1)).await;
     let (leader, others) = cluster.roles().await;
-    let lease = KeptLease::grant(&leader, SOON, CallOptions::default()).await.expect("a lease");
+    let program = crate::Embedded::new(leader.clone());
+    let lease = KeptLease::grant(&program, SOON, CallOptions::default()).await.expect("a lease");
 
     for node in &others {
         stop_silently(node).await;

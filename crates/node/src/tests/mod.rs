@@ -8,10 +8,12 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use parking_lot::Mutex;
 use quorate_client::api::KvApi;
+use quorate_common::env::Env;
 use quorate_config::MemberAddr;
 use quorate_platform::ports;
 use quorate_raft::{

@@ -200,6 +200,8 @@ impl Writes {
             let cost = self.check_work(&proposal, held.permits()).await.map_err(Attempt::Final)?;
             call.check_time("the write to be checked").map_err(Attempt::Final)?;
 
+            // Copies of stored values must fit into the smallest voter's memory. In a session, the write may be a retry of
+            // one that was applied, so a substitute that changes nothing goes into the log to fetch the stored response.
             match self.check_copies(&cost) {
                 Ok(()) => tombstone_bytes = cost.tombstone_bytes,
                 Err(error) if proposal.command().session.is_none() => return Err(Attempt::Final(error)),
@@ -210,6 +212,7 @@ impl Writes {
             }
         }
 
+        // A session stores each response for retries. A member with little memory reserves room for it first.
         if self.limits_response(&proposal) {
             let reserving = Box::pin(self.reserve_response(&proposal, held.slow_permit.clone()));
             held.response = reserving.await.map_err(Attempt::Final)?;
@@ -274,10 +277,11 @@ impl Writes {
         responder: Responder<Written>,
         call: &Call,
     ) -> Result<(), Attempt> {
+        // openraft refuses a write unless a quorum has answered recently. A distant quorum, or that of a new leader, may
+        // not have, so wait for its answer.
         if self.leadership.is_far_from_quorum() {
             Box::pin(self.leadership.await_recent_quorum(call)).await;
         } else if self.leadership.awaits_first_quorum() {
-            // After a refusal, the write would be repeated only a heartbeat later.
             Box::pin(self.leadership.first_quorum(self.base.config.heartbeat.min(call.left() / 2))).await;
         }
 

@@ -12,7 +12,7 @@ use std::{
 
 use quorate_client::{
     Client,
-    recipes::{LockGuard, LockOptions, Recipes},
+    recipes::{LockGuard, LockOptions},
 };
 use quorate_types::{Error, Revision};
 use rand::{RngExt, seq::IndexedRandom};

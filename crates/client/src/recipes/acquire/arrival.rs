@@ -9,7 +9,7 @@ use quorate_types::{
 use tokio::task::coop::consume_budget;
 
 use crate::{
-    any_store::AnyStore,
+    backend::SharedBackend,
     recipes::{
         entry::{OwnEntry, queue_is_empty},
         keeper::{OwnedLease, revoke_abandoned},
@@ -31,7 +31,7 @@ pub(super) struct Arrival {
 }
 
 impl Arrival {
-    pub async fn into_waiter(self, api: &AnyStore) -> Result<WaitingCall, Error> {
+    pub async fn into_waiter(self, api: &SharedBackend) -> Result<WaitingCall, Error> {
         match self.written {
             Some(answer) => Ok(WaitingCall::new(api, OwnEntry::written(api, self.acquire, answer))),
             None => lock::join_queue(api, self.acquire, CleanUp::Lease, CallOptions::default()).await,
@@ -42,7 +42,7 @@ impl Arrival {
 /// Grants a lease and joins the lock's queue. While the lease may exist, it is in `lease`, so that the caller can revoke
 /// it even after an error, or after dropping this future.
 pub(super) async fn arrive(
-    api: &AnyStore,
+    api: &SharedBackend,
     options: &LockOptions,
     time_left: Option<Duration>,
     lease: &mut Option<OwnedLease>,
@@ -65,12 +65,7 @@ pub(super) async fn arrive(
     let requested = OwnedLease::requested(api, Granted { id, ttl: stored_ttl }, sent);
     let requested = lease.insert(requested.for_lock(&acquire.name));
 
-    match api
-        .internals()
-        .hooks
-        .leased_txn(Grant { id, ttl, session: false }, joining(&acquire), timeout)
-        .await
-    {
+    match api.leased_txn(Grant { id, ttl, session: false }, joining(&acquire), timeout).await {
         Ok(answer) => {
             requested.start_renewals(sent);
             return Ok(Arrival { acquire, written: Some(answer) });

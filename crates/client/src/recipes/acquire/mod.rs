@@ -37,11 +37,7 @@ use super::{
     options::LockOptions,
     waiter::WaitingCall,
 };
-use crate::{
-    any_store::{AnyStore, erase},
-    api::Api,
-    holders::dismissal,
-};
+use crate::{api::Api, backend::SharedBackend, holders::dismissal};
 
 /// How long a waiter whose time is up still waits for its first read of the queue. Without that read, a very short wait
 /// could not tell a busy lock from an outage. The rest of [`LEAVING_TIME_MAX`] is for leaving.
@@ -62,14 +58,15 @@ pub async fn acquire<A: Api>(
     stop: impl Future<Output = ()> + Send,
     mut report: impl FnMut(Result<&LockProgress, &Error>) + Send,
 ) -> Result<LockGuard<A>, Miss> {
-    wait_for_lock(&erase(api), options, policy, pin!(stop), &mut report).await.map(LockGuard::new)
+    let holding = wait_for_lock(&api.shared_backend(), options, policy, pin!(stop), &mut report).await?;
+    Ok(LockGuard::new(holding, api))
 }
 
 type Stop<'a> = Pin<&'a mut (dyn Future<Output = ()> + Send)>;
 type Report<'a> = &'a mut (dyn FnMut(Result<&LockProgress, &Error>) + Send);
 
 fn wait_for_lock<'a>(
-    api: &'a AnyStore,
+    api: &'a SharedBackend,
     options: LockOptions,
     mut policy: Policy,
     stop: Stop<'a>,
@@ -86,7 +83,7 @@ fn wait_for_lock<'a>(
         // Every stage of every attempt shares one future that says when the wait has ended.
         let began = Instant::now();
         let time_up = sleep(options.wait.unwrap_or(Duration::MAX));
-        let dismissed = dismissal(api.internals().holders).shared();
+        let dismissed = dismissal(api.holders()).shared();
         let end = async {
             let deadline = time_up.deadline();
             tokio::select! {
@@ -128,7 +125,7 @@ fn wait_for_lock<'a>(
 
 /// Makes the single attempt of a caller that does not wait.
 async fn try_once<'a>(
-    api: &'a AnyStore,
+    api: &'a SharedBackend,
     options: LockOptions,
     stop: Stop<'a>,
     report: Report<'a>,
@@ -146,7 +143,7 @@ async fn try_once<'a>(
 
 /// One call's wait for a lock, over all its attempts.
 struct Wait<'a, E: Future> {
-    api: &'a AnyStore,
+    api: &'a SharedBackend,
     options: LockOptions,
     began: Instant,
     /// Resolves to what has ended the wait, and when.

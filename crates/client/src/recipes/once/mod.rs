@@ -32,7 +32,7 @@ use super::{
     options::LockOptions,
     tenure::Tenure,
 };
-use crate::{any_store::erase, api::Api, zone::local_zone};
+use crate::{api::Api, zone::local_zone};
 
 /// A success that lies this far in the future, and more than a period, shows that a clock is wrong.
 const SKEW_MAX: Duration = Duration::from_mins(15);
@@ -211,7 +211,7 @@ impl JobAttempt {
         api: &A,
         report: impl FnMut(&Error),
     ) -> Result<Option<LastRun>, Error> {
-        let store = erase(api);
+        let store = api.shared_backend();
         let is_outage = |error: &Error| error.is_outage(api.fails_over());
 
         let due = match self.wait {
@@ -273,7 +273,7 @@ impl JobAttempt {
             can_retry_under(tenure, error) && !time_left.is_zero()
         };
 
-        match retry(tenure.any_store(), || self.try_to_start(tenure), may_retry, report).await {
+        match retry(tenure.shared_backend(), || self.try_to_start(tenure), may_retry, report).await {
             Err(error) if error.can_heal(tenure.store().fails_over()) && !self.wait_left().is_zero() => {
                 Ok(Start::QueueAgain(error))
             }
@@ -317,7 +317,7 @@ impl JobAttempt {
         let run = run.end(self.now(), Some(success));
 
         let may_retry = |error: &Error| can_retry_under(tenure, error);
-        retry(tenure.any_store(), || self.write(tenure, &run), may_retry, report).await
+        retry(tenure.shared_backend(), || self.write(tenure, &run), may_retry, report).await
     }
 
     /// Records that the job has failed. It tries only once, because the job runs again whether or not this succeeds.

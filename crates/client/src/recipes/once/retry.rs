@@ -3,13 +3,13 @@
 use quorate_types::Error;
 
 use crate::{
-    any_store::AnyStore,
+    backend::SharedBackend,
     recipes::{acquire::Interruptions, backoff::Backoff},
 };
 
 /// Repeats `call` for as long as `may_retry` accepts its error. `report` receives the first error of each cause.
 pub(super) async fn retry<T, F: Future<Output = Result<T, Error>>>(
-    store: &AnyStore,
+    store: &SharedBackend,
     call: impl Fn() -> F,
     may_retry: impl Fn(&Error) -> bool,
     mut report: impl FnMut(&Error),

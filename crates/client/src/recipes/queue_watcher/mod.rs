@@ -29,8 +29,8 @@ use super::{
     queue::{self, Awaited, Blocker, Entry, NEWEST_ENTRIES, Query, Queue},
 };
 use crate::{
-    any_store::{AnyStore, erase},
     api::{Api, WatchStream},
+    backend::SharedBackend,
 };
 
 /// The longest time between two polls. A waiter does not notice when it moves up in the queue, so without a
@@ -71,7 +71,7 @@ pub struct Standing {
 
 /// Follows an entry to the front of its queue. It only reads and watches.
 pub struct QueueWatcher {
-    api: AnyStore,
+    api: SharedBackend,
     entry: WatchedEntry,
     /// The watches that wait for the blocker to be deleted.
     wait: Option<Wait>,
@@ -89,10 +89,10 @@ impl QueueWatcher {
     /// Prepares to follow `entry`. `written_at` is the revision at which this call wrote the entry, or 0
     /// if it found the entry.
     pub fn new(api: &impl Api, entry: WatchedEntry, written_at: Revision) -> Self {
-        QueueWatcher::on(erase(api), entry, written_at)
+        QueueWatcher::on(api.shared_backend(), entry, written_at)
     }
 
-    pub(super) fn on(api: AnyStore, entry: WatchedEntry, written_at: Revision) -> Self {
+    pub(super) fn on(api: SharedBackend, entry: WatchedEntry, written_at: Revision) -> Self {
         QueueWatcher {
             api,
             entry,
@@ -243,7 +243,7 @@ impl QueueWatcher {
     /// waiter from polling the queue.
     fn watch(&self, watch: Watch) -> WatchStream {
         let api = self.api.clone();
-        async move { api.watch_with(watch).await }.try_flatten_stream().boxed()
+        async move { api.watch_with(watch, None).await }.try_flatten_stream().boxed()
     }
 
     /// Finds out why the entry is gone. Returns `LeaseNotFound` if its lease has ended, and `LockLost` if only its key

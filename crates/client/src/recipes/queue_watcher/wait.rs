@@ -9,8 +9,8 @@ use quorate_types::{
 use tokio::time::{Duration, Instant, sleep_until, timeout_at};
 
 use crate::{
-    any_store::AnyStore,
     api::WatchStream,
+    backend::SharedBackend,
     env::{Env, Moment},
 };
 
@@ -43,7 +43,7 @@ pub(super) enum Wait {
 
 impl Wait {
     /// Resolves when the wait ends. Cancel-safe.
-    pub async fn woken(&mut self, api: &AnyStore) -> Woken {
+    pub async fn woken(&mut self, api: &SharedBackend) -> Woken {
         match self {
             Wait::Next(next) => next.woken(api.env()).await,
             Wait::Behind(behind) => behind.woken(api).await,
@@ -132,7 +132,7 @@ pub(super) struct Behind {
 }
 
 impl Behind {
-    async fn woken(&mut self, api: &AnyStore) -> Woken {
+    async fn woken(&mut self, api: &SharedBackend) -> Woken {
         loop {
             // The waiter's own key comes first: once it is deleted, the other deletions do not matter.
             let mut changed_at = 0;
@@ -173,7 +173,7 @@ impl Behind {
 }
 
 /// Returns true if `key` exists, or if a temporary error prevents reading it. Returns false if `key` is `None`.
-async fn may_exist(api: &AnyStore, key: Option<KeyRange>) -> bool {
+async fn may_exist(api: &SharedBackend, key: Option<KeyRange>) -> bool {
     let Some(key) = key else { return false };
 
     let range = Range { count_only: true, ..Range::new(key) };

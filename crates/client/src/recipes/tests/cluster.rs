@@ -3,13 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{StreamExt, future::BoxFuture, stream};
+use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use quorate_types::*;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
 
 use crate::{
-    api::{Api, Hooks, Internals, KvApi, LeaseApi, WatchApi, WatchStream},
+    ScanAnswer, WatchStream,
+    backend::{Backend, Reply},
     env::{Clock, Env, Moment, Tcp},
 };
 
@@ -65,7 +69,7 @@ impl Cluster {
     /// Takes as long as a call takes in the current state, and fails as a client's call does.
     async fn call(&self, is_write: bool, options: &CallOptions) -> Result<(), Error> {
         let (endpoint, why) = ("a:1".to_owned(), "refused".to_owned());
-        let timeout = self.internals().timeout(options.timeout);
+        let timeout = self.timeout(options.timeout);
         let (time, outcome) = match self.state() {
             "killed" => (timeout, Err(Error::Connection { endpoint, why, maybe_committed: false })),
             "paused" => (timeout, Err(Error::Deadline { waiting_for: endpoint, maybe_committed: is_write })),
@@ -101,110 +105,97 @@ fn entry(key: Bytes, revision: Revision) -> KeyValue {
     KeyValue { key, value: "".into(), create_revision: revision, mod_revision: revision, version: 1, lease }
 }
 
-impl KvApi for Cluster {
-    async fn range_with(&self, range: Range, _: Consistency, how: CallOptions) -> Result<RangeAnswer, Error> {
-        self.call(false, &how).await?;
-        let holder = LockKey { name: "job".into(), session: 1, mode: LockMode::Exclusive }.encode();
-        let holder = (self.state() != "free").then(|| entry(holder, 1));
-        let own = (self.state() != "expired").then(|| entry(self.own_key.lock().clone(), 2));
-        let kvs: Vec<_> = holder.into_iter().chain(own).filter(|kv| range.keys.contains(&kv.key)).collect();
-        let evidence = Evidence {
-            level_asked: Level::Linearizable,
-            level_served: Level::Linearizable,
-            mechanism: Mechanism::ReadIndex,
-            served_by: 1,
-            role: MemberRole::Leader,
-            leader_id: None,
-            read_index: None,
-            staleness_bound: None,
-            leader_contact_age: None,
-            waited: Waited::default(),
-        };
-        let result = RangeResult { count: kvs.len() as u64, kvs, more: false };
-        Ok(RangeAnswer { header: header(), result, evidence })
+impl Backend for Cluster {
+    fn range_with(&self, range: Range, _: Consistency, how: CallOptions) -> Reply<'_, RangeAnswer> {
+        Box::pin(async move {
+            self.call(false, &how).await?;
+            let holder = LockKey { name: "job".into(), session: 1, mode: LockMode::Exclusive }.encode();
+            let holder = (self.state() != "free").then(|| entry(holder, 1));
+            let own = (self.state() != "expired").then(|| entry(self.own_key.lock().clone(), 2));
+            let kvs: Vec<_> =
+                holder.into_iter().chain(own).filter(|kv| range.keys.contains(&kv.key)).collect();
+            let evidence = Evidence {
+                level_asked: Level::Linearizable,
+                level_served: Level::Linearizable,
+                mechanism: Mechanism::ReadIndex,
+                served_by: 1,
+                role: MemberRole::Leader,
+                leader_id: None,
+                read_index: None,
+                staleness_bound: None,
+                leader_contact_age: None,
+                waited: Waited::default(),
+            };
+            let result = RangeResult { count: kvs.len() as u64, kvs, more: false };
+            Ok(RangeAnswer { header: header(), result, evidence })
+        })
     }
 
-    async fn put_with(&self, _: Put, _: CallOptions) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
-        unreachable!("a lock puts its key in a transaction")
+    fn put_with(&self, _: Put, _: CallOptions) -> Reply<'_, WriteAnswer<Option<KeyValue>>> {
+        Box::pin(async move { unreachable!("a lock puts its key in a transaction") })
     }
 
-    async fn delete_with(&self, _: Delete, _: CallOptions) -> Result<WriteAnswer<DeleteResult>, Error> {
-        unreachable!("a lock with its own lease revokes that lease")
+    fn delete_with(&self, _: Delete, _: CallOptions) -> Reply<'_, WriteAnswer<DeleteResult>> {
+        Box::pin(async move { unreachable!("a lock with its own lease revokes that lease") })
     }
 
-    async fn txn_with(&self, txn: Txn, how: CallOptions) -> Result<WriteAnswer<TxnResult>, Error> {
-        let [Op::Put(put)] = &txn.then_ops[..] else { unreachable!("a lock only puts its key") };
-        let succeeded = txn.else_ops.is_empty() || self.state() == "free";
-        let answer = self.write("joins", TxnResult { succeeded, results: Vec::new() }, &how).await?;
-        *self.own_key.lock() = put.key.clone();
-        Ok(answer)
+    fn txn_with(&self, txn: Txn, how: CallOptions) -> Reply<'_, WriteAnswer<TxnResult>> {
+        Box::pin(async move {
+            let [Op::Put(put)] = &txn.then_ops[..] else { unreachable!("a lock only puts its key") };
+            let succeeded = txn.else_ops.is_empty() || self.state() == "free";
+            let answer = self.write("joins", TxnResult { succeeded, results: Vec::new() }, &how).await?;
+            *self.own_key.lock() = put.key.clone();
+            Ok(answer)
+        })
     }
 
-    async fn compact(&self, _: Revision, _: CallOptions) -> Result<WriteAnswer<()>, Error> {
-        unreachable!("a lock compacts nothing")
-    }
-}
-
-impl LeaseApi for Cluster {
-    async fn grant(&self, grant: Grant, how: CallOptions) -> Result<WriteAnswer<Granted>, Error> {
-        self.write("grants a lease", Granted { id: 7, ttl: grant.ttl }, &how).await
+    fn compact(&self, _: Revision, _: CallOptions) -> Reply<'_, WriteAnswer<()>> {
+        Box::pin(async move { unreachable!("a lock compacts nothing") })
     }
 
-    async fn revoke(&self, _: LeaseId, how: CallOptions) -> Result<WriteAnswer<Revoked>, Error> {
-        self.write("revokes its lease", Revoked { deleted: 1 }, &how).await
+    fn grant(&self, grant: Grant, how: CallOptions) -> Reply<'_, WriteAnswer<Granted>> {
+        Box::pin(async move { self.write("grants a lease", Granted { id: 7, ttl: grant.ttl }, &how).await })
     }
 
-    async fn keep_alive(&self, id: LeaseId, how: CallOptions) -> Result<KeptAlive, Error> {
-        *self.last_renewal.lock() = Some(Instant::now());
-        self.lease_exists(id, &how).await?;
-        Ok(KeptAlive { header: header(), id, ttl: Duration::from_secs(10) })
+    fn revoke(&self, _: LeaseId, how: CallOptions) -> Reply<'_, WriteAnswer<Revoked>> {
+        Box::pin(async move { self.write("revokes its lease", Revoked { deleted: 1 }, &how).await })
     }
 
-    async fn time_to_live(
-        &self,
-        id: LeaseId,
-        _: Option<Bytes>,
-        how: CallOptions,
-    ) -> Result<LeaseInfo, Error> {
-        Err(self.lease_exists(id, &how).await.expect_err("an entry vanishes only with its lease"))
+    fn keep_alive(&self, id: LeaseId, how: CallOptions) -> Reply<'_, KeptAlive> {
+        Box::pin(async move {
+            *self.last_renewal.lock() = Some(Instant::now());
+            self.lease_exists(id, &how).await?;
+            Ok(KeptAlive { header: header(), id, ttl: Duration::from_secs(10) })
+        })
     }
 
-    async fn leases(&self, _: LeaseId, _: u64, _: CallOptions) -> Result<LeaseList, Error> {
-        unreachable!("a lock lists no leases")
+    fn time_to_live(&self, id: LeaseId, _: Option<Bytes>, how: CallOptions) -> Reply<'_, LeaseInfo> {
+        Box::pin(async move {
+            Err(self.lease_exists(id, &how).await.expect_err("an entry vanishes only with its lease"))
+        })
     }
-}
 
-impl WatchApi for Cluster {
-    async fn watch_with(&self, _: Watch) -> Result<WatchStream, Error> {
-        Ok(stream::pending().boxed())
+    fn leases(&self, _: LeaseId, _: u64, _: CallOptions) -> Reply<'_, LeaseList> {
+        Box::pin(async move { unreachable!("a lock lists no leases") })
     }
-}
 
-impl Api for Cluster {
+    fn watch_with(&self, _: Watch, _: Option<Arc<Notify>>) -> Reply<'_, WatchStream> {
+        Box::pin(async move { Ok(stream::pending().boxed()) })
+    }
+
+    fn scan(&self, _: Scan, _: Consistency, _: CallOptions) -> Reply<'_, ScanAnswer> {
+        unreachable!("a lock scans nothing")
+    }
+
+    fn leased_txn(&self, _: Grant, txn: Txn, timeout: Option<Duration>) -> Reply<'_, WriteAnswer<TxnResult>> {
+        self.txn_with(txn, CallOptions { timeout, ..CallOptions::default() })
+    }
+
     fn env(&self) -> &Env {
         &self.env
     }
 
-    fn lock_permits_max(&self) -> u32 {
-        1
-    }
-
     fn fails_over(&self) -> bool {
         true
-    }
-
-    fn internals(&self) -> Internals<'_> {
-        Internals { hooks: self, ..Internals::default() }
-    }
-}
-
-impl Hooks for Cluster {
-    fn leased_txn(
-        &self,
-        _: Grant,
-        txn: Txn,
-        timeout: Option<Duration>,
-    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
-        Box::pin(self.txn_with(txn, CallOptions { timeout, ..CallOptions::default() }))
     }
 }

@@ -19,7 +19,7 @@ use crate::{
         candidate,
         queue_watcher::{BlockedBy, QueueWatcher, WatchedEntry},
     },
-    requests::ElectRequest,
+    requests::Store,
 };
 
 fn duration(text: &str) -> Duration {
@@ -92,7 +92,7 @@ async fn a_candidate_whose_work_changes_its_own_state_can_be_spawned() {
         terms += 1;
         if terms < 3 { Err(Error::NoQuorum) } else { Ok(terms) }
     };
-    let candidate = tokio::spawn(async move { ElectRequest::new(&cluster, "job".into()).run(work).await });
+    let candidate = tokio::spawn(async move { cluster.elect("job").run(work).await });
     assert_eq!(candidate.await.expect("no panic"), Ok(3));
 }
 

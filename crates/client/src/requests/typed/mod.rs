@@ -29,7 +29,7 @@ mod watch;
 use std::{fmt, marker::PhantomData};
 
 use bytes::Bytes;
-use quorate_types::{Delete, Error, IntoBytes, KeyRange, KeyValue, Put};
+use quorate_types::{Delete, Error, IntoBytes, KeyRange, KeyValue, Op, Put};
 use serde::{Serialize, de::DeserializeOwned};
 
 use self::json::{decode, encode};
@@ -61,8 +61,7 @@ pub struct Typed<A, T> {
 }
 
 impl<A, T> Typed<A, T> {
-    #[doc(hidden)]
-    pub fn new(api: A) -> Self {
+    pub(super) fn new(api: A) -> Self {
         Typed { api, values: PhantomData }
     }
 
@@ -145,6 +144,25 @@ impl<A, T: Serialize> Typed<A, T> {
             Err(error) => request.refusal = Some(error),
         }
         request
+    }
+
+    /// Returns the operation that puts a value in a transaction.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # use quorate_client as quorate;
+    /// use quorate::Compare;
+    ///
+    /// let seats = store.typed::<Vec<u32>>();
+    /// store.txn().when(Compare::missing("orders/7")).then(seats.put_op("orders/7", &vec![14, 15])?).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the value cannot be written as JSON.
+    pub fn put_op(&self, key: impl IntoBytes, value: &T) -> Result<Op, Error> {
+        let key = key.into_bytes();
+        Ok(Op::put(key.clone(), encode(&key, value)?))
     }
 }
 

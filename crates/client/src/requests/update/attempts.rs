@@ -13,7 +13,7 @@ use quorate_types::{
 };
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::{any_store::AnyStore, call::retry::WRITE_TIME_MIN, requests::steps::Steps, turns::Turn};
+use crate::{backend::SharedBackend, call::retry::WRITE_TIME_MIN, requests::steps::Steps, turns::Turn};
 
 /// After repeated conflicts, a pause lasts up to 2 to this power times as long as an attempt. Longer pauses would
 /// starve a writer that has lost, because a winning client does not pause at all.
@@ -42,7 +42,7 @@ type NewValues = Vec<Option<Bytes>>;
 
 /// An update in progress.
 pub(super) struct Update<'a> {
-    api: &'a AnyStore,
+    api: &'a SharedBackend,
     keys: Vec<Bytes>,
     /// The level at which a single key is read. A read of several is linearizable.
     level: Level,
@@ -53,7 +53,7 @@ pub(super) struct Update<'a> {
 }
 
 impl<'a> Update<'a> {
-    pub fn begin(api: &'a AnyStore, keys: Vec<Bytes>, level: Level, options: CallOptions) -> Self {
+    pub fn begin(api: &'a SharedBackend, keys: Vec<Bytes>, level: Level, options: CallOptions) -> Self {
         Update { api, keys, level, steps: Steps::begin(api, options), conflicts: 0, ended_lease: None }
     }
 
@@ -97,7 +97,7 @@ impl<'a> Update<'a> {
         Box::pin(async move {
             // All updates take their keys in the same order, so no two wait for each other.
             let keys = self.sorted_keys()?;
-            let Some(turns) = self.api.internals().update_turns else { return Ok(Vec::new()) };
+            let Some(turns) = self.api.update_turns() else { return Ok(Vec::new()) };
 
             // A write that begins just before the deadline would have an unknown outcome.
             let time = self.steps.left();
@@ -118,9 +118,8 @@ impl<'a> Update<'a> {
                 held.push(turn);
             }
 
-            let hooks = self.api.internals().hooks;
             let contenders =
-                Vec::from_iter(self.keys.iter().filter_map(|key| hooks.wait_for_contenders(key)));
+                Vec::from_iter(self.keys.iter().filter_map(|key| self.api.wait_for_contenders(key)));
             if !contenders.is_empty() {
                 let _ = timeout_at(half_time, join_all(contenders)).await;
             }

@@ -10,7 +10,7 @@ use quorate_types::{CallOptions, Error, IntoBytes, KeyValue, Level, WriteAnswer}
 pub(super) use self::attempts::NewValue;
 use self::attempts::Update;
 use super::answer::Answer;
-use crate::{any_store::erase, api::Api};
+use crate::api::Api;
 
 /// Computes the outcome of one attempt from the current pair.
 type Change<'a, R> = Box<dyn FnMut(Option<KeyValue>) -> R + Send + 'a>;
@@ -38,8 +38,7 @@ pub struct UpdateRequest<'a, A, T = Bytes> {
 }
 
 impl<'a, A> UpdateRequest<'a, A> {
-    #[doc(hidden)]
-    pub fn new<V: IntoBytes>(
+    pub(super) fn new<V: IntoBytes>(
         api: &'a A,
         key: Bytes,
         mut change: impl FnMut(Option<Bytes>) -> V + Send + 'a,
@@ -64,7 +63,7 @@ impl<'a, A: Api, T: Send + 'a> IntoFuture for UpdateRequest<'a, A, T> {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             // The write checks what was read, so the read need not wait for a quorum.
-            Update::begin(&erase(self.api), vec![self.key], Level::LeaseOrIndex, self.options)
+            Update::begin(&self.api.shared_backend(), vec![self.key], Level::LeaseOrIndex, self.options)
                 .run_on_one(self.change)
                 .await
         })
@@ -92,8 +91,7 @@ pub struct TryUpdateRequest<'a, A, T, E> {
 }
 
 impl<'a, A, E> TryUpdateRequest<'a, A, Bytes, E> {
-    #[doc(hidden)]
-    pub fn new<V: IntoBytes>(
+    pub(super) fn new<V: IntoBytes>(
         api: &'a A,
         key: Bytes,
         mut change: impl FnMut(Option<Bytes>) -> Result<Option<V>, E> + Send + 'a,
@@ -124,7 +122,9 @@ impl<'a, A: Api, T: Send + 'a, E: From<Error> + 'a> IntoFuture for TryUpdateRequ
         let change = move |old| change(old).map_err(Unwritten::Failed)?.ok_or(Unwritten::Declined);
         Box::pin(async move {
             // No write checks the value on which the function declines.
-            match Update::begin(&erase(api), vec![key], Level::Linearizable, options).run_on_one(change).await
+            match Update::begin(&api.shared_backend(), vec![key], Level::Linearizable, options)
+                .run_on_one(change)
+                .await
             {
                 Ok(written) => Ok(Some(written)),
                 Err(Unwritten::Declined) => Ok(None),
@@ -149,8 +149,7 @@ pub struct UpdateManyRequest<'a, A, T, E, const N: usize> {
 }
 
 impl<'a, A, E, const N: usize> UpdateManyRequest<'a, A, Bytes, E, N> {
-    #[doc(hidden)]
-    pub fn new<V: IntoBytes>(
+    pub(super) fn new<V: IntoBytes>(
         api: &'a A,
         keys: [Bytes; N],
         mut change: impl FnMut([Option<Bytes>; N]) -> Result<[Option<V>; N], E> + Send + 'a,
@@ -187,7 +186,7 @@ impl<'a, A: Api, T: Send + 'a, E: From<Error> + 'a, const N: usize> IntoFuture
         };
         Box::pin(async move {
             // No write checks the values on which the closure fails.
-            Update::begin(&erase(api), keys.into(), Level::Linearizable, options).run(change).await
+            Update::begin(&api.shared_backend(), keys.into(), Level::Linearizable, options).run(change).await
         })
     }
 }

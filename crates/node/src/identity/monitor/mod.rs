@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
-use quorate_client::recipes::Holders;
+use quorate_client::backend::Holders;
 use quorate_identity::{Conflict, Data, Directory, IdentityRefusal, Memory, Step};
 use quorate_raft::{
     log_store::LogStore, members::Members, peer_clients::PeerClients, peers::Peers, state_machine::Applier,

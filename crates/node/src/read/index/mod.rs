@@ -3,7 +3,7 @@
 //!
 //! A linearizable read at a follower takes this path to openraft:
 //!
-//! 1. `Node::range_with` and [`Reads::prove_level`] (`level`) call [`Reads::wait_for_read_index`], which
+//! 1. `Node::read_range` and [`Reads::prove_level`] (`level`) call [`Reads::wait_for_read_index`], which
 //!    joins the next batch of reads ([`Batcher::join`]).
 //! 2. [`Reads::confirm_batches`] (`confirmer`) takes the batch. [`Reads::ask_leader`] sends one
 //!    request for all of its reads, over a stream that stays open (`PeerClient::read_index` in
@@ -66,6 +66,8 @@ impl Reads {
 
         let mut search = self.leadership.search_leader(call)?;
         loop {
+            // Reads that wait at the same time share one confirmation. In an outage, the wait ends after a few elections
+            // instead of at the call's deadline, so that a client can ask another member.
             let Some(answer) = call.until(search.attempt_deadline(), batcher.join(&call.request_id)).await?
             else {
                 call.check_time(what)?;
@@ -76,12 +78,7 @@ impl Reads {
                 Err(error @ (Error::NotLeader { .. } | Error::NoLeader)) => error,
                 confirmed => return confirmed.map(|id| id.index),
             };
-            let retried = if call.patience.waits() {
-                Box::pin(call.pause(self.await_end_of_outage(search.ends_at()))).await?;
-                search.check_time(error)
-            } else {
-                search.retry(error).await
-            };
+            let retried = search.retry(error).await;
 
             // If the deadline has passed, let the next attempt fail with `Deadline`.
             if !call.left().is_zero() {
