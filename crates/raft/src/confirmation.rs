@@ -89,8 +89,7 @@ impl Round {
         .await;
     }
 
-    /// Resolves once the call to any voter has failed, or a voter has answered that it does not follow this leader. A
-    /// call fails if the voter is down, or runs a release without confirmation rounds.
+    /// Resolves once the call to any voter has failed, or a voter has answered that it does not follow this leader.
     pub async fn doubted(&self) {
         let denies = |answer: &ConfirmReply| self.is_answered_by(answer) && answer.voted_term != self.term;
         self.until(|answers| {

@@ -22,8 +22,8 @@ use super::{
 const CLUSTER: &str = "quorate-cluster-id";
 const FROM: &str = "quorate-from";
 const TO: &str = "quorate-to";
-const PROCESS: &str = "quorate-process";
-const ADVERTISED: &str = "quorate-advertised";
+pub const PROCESS: &str = "quorate-process";
+pub const ADVERTISED: &str = "quorate-advertised";
 /// The address that a call is meant for, as the caller knows it: before `peer_dial` and name servers.
 pub const DIALLED: &str = "quorate-dialled";
 const CALLER: &str = "quorate-caller-bin";
@@ -70,11 +70,6 @@ pub fn with_process<T>(mut request: Request<T>, process: u64) -> Request<T> {
     request
 }
 
-/// Reads the number of the sending process, if the request has one.
-pub fn process(metadata: &MetadataMap) -> Option<u64> {
-    metadata.get(PROCESS)?.to_str().ok()?.parse().ok().filter(|process| *process != 0)
-}
-
 /// Attaches the address that the sender advertises, if it has named one.
 pub fn with_advertised<T>(mut request: Request<T>, address: Option<&AsciiMetadataValue>) -> Request<T> {
     if let Some(address) = address {
@@ -83,14 +78,14 @@ pub fn with_advertised<T>(mut request: Request<T>, address: Option<&AsciiMetadat
     request
 }
 
-/// Reads the address that the sender advertises, if the request has one.
-pub fn advertised(metadata: &MetadataMap) -> Option<&str> {
-    metadata.get(ADVERTISED)?.to_str().ok()
+/// Reads the address that the sender advertises. It is empty if the sender has none.
+pub fn advertised(metadata: &MetadataMap) -> &str {
+    text(metadata, ADVERTISED).unwrap_or_default()
 }
 
-/// Reads the address that the caller has dialled. Releases before 0.1.4 do not name it.
-pub fn dialled(metadata: &MetadataMap) -> Option<&str> {
-    metadata.get(DIALLED)?.to_str().ok()
+/// Reads a value as UTF-8. An address that an earlier release has stored need not be ASCII.
+pub fn text<'a>(metadata: &'a MetadataMap, key: &str) -> Option<&'a str> {
+    str::from_utf8(metadata.get(key)?.as_encoded_bytes()).ok()
 }
 
 /// Attaches the current span, if there is one.

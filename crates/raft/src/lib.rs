@@ -79,6 +79,7 @@ pub mod log_store;
 pub mod members;
 pub mod membership_steps;
 pub mod network;
+mod older_peers;
 pub mod overlap;
 mod paced_file;
 pub mod peer_clients;

@@ -387,7 +387,7 @@ impl PeerClient {
     }
 
     /// Like [`PeerClient::failed`], for the calls that begin a contact. Every peer port knows them, so an address that
-    /// does not is wrong. Other calls may be unknown to an older member.
+    /// does not is wrong.
     fn failed_first_call(&self, status: &Status) -> Error {
         let error = self.failed(status, RequestKind::Read);
         if status.code() != Code::Unimplemented && !phrases::is_unknown_metadata(&error) {

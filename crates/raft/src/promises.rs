@@ -35,8 +35,7 @@ impl Promises {
         Promises { own, received: Mutex::default() }
     }
 
-    /// Records the promise in `member`'s response to a request sent at `sent`. A promise of zero
-    /// comes from a version that does not send promises, and disables the lease.
+    /// Records the promise in `member`'s response to a request sent at `sent`.
     ///
     /// A longer promise replaces a shorter one only if the request was sent after the shorter one
     /// was received, because an answer from before a restart may arrive late. The longer promise
@@ -76,15 +75,13 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[tokio::test(start_paused = true)]
-    async fn the_shortest_promise_counts_and_a_missing_one_is_zero() {
+    async fn the_shortest_promise_counts() {
         let promises = Promises::new(10 * SECOND);
         assert_eq!(promises.shortest(), 10 * SECOND, "no other member has acknowledged anything");
         promises.record(2, 20 * SECOND, Instant::now());
         assert_eq!(promises.shortest(), 10 * SECOND);
         promises.record(3, 5 * SECOND, Instant::now());
         assert_eq!(promises.shortest(), 5 * SECOND);
-        promises.record(2, Duration::ZERO, Instant::now());
-        assert_eq!(promises.shortest(), Duration::ZERO, "an older version sends no promise");
     }
 
     #[tokio::test(start_paused = true)]

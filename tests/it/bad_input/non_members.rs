@@ -67,6 +67,7 @@ async fn ask_for_vote(
     for (name, value) in [("quorate-cluster-id", cluster_id), ("quorate-from", 2), ("quorate-to", to)] {
         request.metadata_mut().insert(name, value.to_string().parse().expect("digits"));
     }
+    request.metadata_mut().insert("quorate-dialled", cluster.peer_addr(1).parse().expect("an address"));
     peer.vote(request).await.map(tonic::Response::into_inner)
 }
 

@@ -1,18 +1,14 @@
-//! The migration from the first release, and the refusal to run beside its members.
+//! The migration from the first release, and the refusal to migrate while its members run.
 
 use std::{
     fs::{self, File},
     process::{Command, Stdio},
-    time::Duration,
 };
 
 use bytes::Bytes;
 use prost::Message;
 use quorate::{NodeId, node::Survivor};
-use quorate_raft::{
-    envelope::Envelope,
-    wire::{IdentifyReply, ProposeRequest, peer_client::PeerClient},
-};
+use quorate_raft::wire::IdentifyReply;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{
@@ -134,17 +130,4 @@ async fn a_member_is_not_migrated_while_another_runs_the_first_release() {
     let refused = cli::finish(members.command("serve", 1));
     assert!(refused.stderr.contains("member 2 runs the first release"), "{refused:?}");
     assert!(!members.data_dir(1).join("log/wal/SYNCED").exists(), "the first release would refuse this file");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn calls_from_a_member_of_the_first_release_are_refused() {
-    let mut members = Members::of(&Release::first(), CLUSTER);
-    members.start(&[]).await;
-    let envelope = Envelope { cluster_id: cluster_id(&members), from: 2, to: 1 };
-    let mut request = envelope.wrap(ProposeRequest::default());
-    // The first release gives every call a deadline.
-    request.set_timeout(Duration::from_secs(10));
-    let mut peer = PeerClient::new(NodeClient::new(members.peer_addr(1)).channel());
-    let refused = peer.propose(request).await.unwrap_err();
-    assert!(refused.message().contains("member 2 runs the first release"), "{refused}");
 }

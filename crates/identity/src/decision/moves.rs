@@ -13,8 +13,8 @@ pub struct Move {
     pub id: NodeId,
     pub old: String,
     pub new: String,
-    /// The process that has announced the move. Releases before 0.1.4 do not say.
-    pub announcer: Option<u64>,
+    /// The process that has announced the move.
+    pub announcer: u64,
     pub at_old: Option<Answer>,
     pub at_new: Option<Answer>,
     /// The members other than the one that moves and the one that decides.
@@ -77,7 +77,7 @@ impl Record {
         let process = process_of(data, id, &change.at_new).ok_or_else(|| change.unreachable())?;
         let original = process_of(data, id, &change.at_old);
         // With `peer_dial`, both addresses lead to the same process, which need not be the announcer.
-        if [original, change.announcer].into_iter().flatten().any(|other| other != process) {
+        if change.announcer != process || original.is_some_and(|original| original != process) {
             return copy_of(&change.old);
         }
 

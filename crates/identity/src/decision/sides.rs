@@ -81,7 +81,7 @@ impl Side {
         self.voters.extend(answer.voters.iter().cloned());
         self.stands_aside_for.extend(&answer.stands_aside_for);
 
-        // A member of release 0.1.4 passes the ancestry on without its list.
+        // A member that stored the ancestry while it ran release 0.1.4 lacks the list.
         if let Some(origin) = &answer.origin
             && self.origin.as_ref().is_none_or(|known| known.list.is_empty())
         {

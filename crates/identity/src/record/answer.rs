@@ -65,7 +65,7 @@ pub struct Answer {
     pub leader: Option<Leader>,
     pub revision: Revision,
     pub origin: Option<Ancestry>,
-    /// The peer addresses of the voters in the process's cluster. Releases before 0.1.4 name none.
+    /// The peer addresses of the voters in the process's cluster.
     pub voters: Vec<String>,
 }
 

@@ -188,9 +188,8 @@ impl Record {
     /// Notes a call from another cluster to the address `dialled`. Returns whether the call counts.
     ///
     /// A call to another address reaches this member if it has inherited an IP address, and says nothing about its data.
-    /// An older release does not name the address. Its call counts, because a needless stop is safer than a second cluster.
-    pub fn observe_call(&mut self, call: Call, dialled: Option<&str>) -> bool {
-        let is_for_another = dialled.is_some_and(|dialled| dialled != self.settings.own);
+    pub fn observe_call(&mut self, call: Call, dialled: &str) -> bool {
+        let is_for_another = dialled != self.settings.own;
         if is_for_another || Mutant::WipedFounderServes.is_on() || Mutant::LossHidden.is_on() {
             return false;
         }

@@ -54,5 +54,5 @@ impl BootstrapHandler for EmptyReplica {
         Ok(())
     }
 
-    fn called_by_stranger(&self, _: Call, _: Option<&str>) {}
+    fn called_by_stranger(&self, _: Call, _: &str) {}
 }

@@ -181,12 +181,7 @@ impl BootstrapHandler for OwnIdentity {
             record.observe_ready();
         }
 
-        // Release 0.1.5 would take a drill for a successor because of its list.
-        let mut origin = record.memory().origin.clone().unwrap_or_default();
-        if origin.is_drill() {
-            origin.list.clear();
-        }
-
+        let origin = record.memory().origin.clone().unwrap_or_default();
         IdentifyReply {
             cluster_id,
             initialized,
@@ -210,7 +205,7 @@ impl BootstrapHandler for OwnIdentity {
         Ok(self.adopt(cluster_id)?)
     }
 
-    fn called_by_stranger(&self, call: Call, dialled: Option<&str>) {
+    fn called_by_stranger(&self, call: Call, dialled: &str) {
         if self.record.lock().observe_call(call, dialled) {
             self.news.notify_one();
         }

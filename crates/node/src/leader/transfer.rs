@@ -105,7 +105,7 @@ impl LeaderTracker {
 pub struct Candidate {
     pub id: NodeId,
     pub is_caught_up: bool,
-    /// `None` if its release reports none.
+    /// `None` if its last report is too old.
     pub health: Option<HealthReport>,
     pub headroom: Headroom,
     /// The candidate's distance from this leader.

@@ -43,7 +43,7 @@ use quorate_raft::{
 };
 use quorate_store::state::StateReader;
 use quorate_telemetry::info;
-use quorate_types::{Error, MemberChange, NewMember, NodeId, input::Address};
+use quorate_types::{Error, MemberChange, NewMember, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::plan::{Current, Plan, check_syntax};
@@ -229,11 +229,17 @@ impl MembershipChanges {
     /// is the leader, returns only the leader's address.
     pub async fn join_member(&self, request: JoinRequest) -> Result<JoinReply, Error> {
         let applicant = Applicant::of(&request);
-        let JoinRequest { is_replica, replaces, key, format, member_id, process, announcer, .. } = request;
-
-        // A member of an earlier release sends its addresses as they were typed.
-        let peer_addr = Address::tidy(&request.peer_addr);
-        let client_addr = Address::tidy(&request.client_addr);
+        let JoinRequest {
+            peer_addr,
+            client_addr,
+            is_replica,
+            replaces,
+            key,
+            format,
+            member_id,
+            process,
+            announcer,
+        } = request;
 
         // Handle a changed address before looking for the leader, because an election may need the new address.
         let known =

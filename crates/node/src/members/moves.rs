@@ -7,7 +7,7 @@ use super::MembershipChanges;
 use crate::leader::Leader;
 
 impl MembershipChanges {
-    /// Fails unless the member `id` may move from `old` to `new`. `announcer` is the process that has asked, or 0.
+    /// Fails unless the member `id` may move from `old` to `new`. `announcer` is the process that has asked.
     pub(super) async fn follow_move(
         &self,
         id: NodeId,
@@ -18,7 +18,7 @@ impl MembershipChanges {
         if self.other_leader().is_some_and(|leader| leader != id) {
             return Ok(());
         }
-        self.identity_monitor.follow_move(id, old, new, Some(announcer).filter(|process| *process != 0)).await
+        self.identity_monitor.follow_move(id, old, new, announcer).await
     }
 
     /// Forgets the moves that the log does not have, once another member leads. That leader may have refused them.

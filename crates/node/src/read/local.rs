@@ -56,8 +56,7 @@ impl Reads {
         })
     }
 
-    /// Asks the leader for a grant. If there is none, for example because the leader runs a release without local
-    /// reads, this member's reads ask the leader.
+    /// Asks the leader for a grant. If there is none, this member's reads ask the leader.
     async fn borrow_from(&self, leader: NodeId, peer: &Peer) -> Option<()> {
         // Begin the request before reading the vote, so that any later vote voids the grant.
         let request = self.read_leases.ask(LeaseOrigin::Leader);

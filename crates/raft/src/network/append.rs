@@ -10,9 +10,9 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::{PeerNetwork, SYNC_ALLOWANCE, garbled};
+use super::{PeerNetwork, SYNC_ALLOWANCE, garbled, unreachable};
 use crate::{
-    codec,
+    codec, older_peers,
     peers::Observation,
     read_lease::Position,
     types::{AppendEntriesRequest, AppendResult, RPCError},
@@ -75,7 +75,7 @@ impl PeerNetwork {
     /// A reply would tell Raft nothing new, and the next entry would have to wait for it. If the notice is lost, the
     /// next heartbeat repeats the commit.
     pub(super) fn send_as_notice(&self, rpc: &AppendEntriesRequest) -> bool {
-        let is_notice = self.takes_notices && rpc.entries.is_empty() && self.sent_upto == rpc.prev_log_id;
+        let is_notice = rpc.entries.is_empty() && self.sent_upto == rpc.prev_log_id;
         let Some(stream) = self.appends.open.as_ref().filter(|_| is_notice) else { return false };
         let Ok(request) = self.encode(rpc.clone()) else { return false };
         self.begin(&request);
@@ -178,9 +178,10 @@ impl PeerNetwork {
         sent: Sent,
         reply: pb::AppendReply,
     ) -> Result<AppendResult, RPCError> {
+        older_peers::check_follower(&reply).map_err(|error| unreachable(&error.to_string()))?;
+
         let Sent { at, term, prev, last, .. } = sent;
         self.record_promise(reply.promise_ms, at);
-        (self.takes_pipelines, self.takes_notices) = (reply.takes_pipelines, reply.takes_notices);
         self.network
             .peers
             .record(self.target, Observation::Answered(reply.health, reply.low_space.map(Into::into)));

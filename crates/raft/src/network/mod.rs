@@ -76,8 +76,6 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             addr,
             appends: RequestStream::default(),
             sent_upto: None,
-            takes_pipelines: false,
-            takes_notices: false,
             is_for_heartbeats: false,
         }
     }
@@ -96,9 +94,6 @@ pub struct PeerNetwork {
     appends: RequestStream<pb::AppendRequest, pb::AppendReply>,
     /// The position after the last append that was sent in full and accepted.
     sent_upto: Option<RaftLogId>,
-    /// Whether the member accepts pipelined appends and, below, commit notices, according to its last reply.
-    takes_pipelines: bool,
-    takes_notices: bool,
     /// openraft has one client for the entries of each follower, and one for its heartbeats.
     is_for_heartbeats: bool,
 }

@@ -97,10 +97,7 @@ impl<S: Stream<Item = AppendEntriesRequest> + Unpin> Pipeline<'_, S> {
 
     /// Returns the stream if further appends may follow this one before it is answered.
     fn take_stream_for(&mut self, append: &AppendEntriesRequest) -> Option<AppendStream> {
-        if !self.peer.takes_pipelines
-            || self.peer.sent_upto != append.prev_log_id
-            || self.peer.round_trip() < overlap::DISTANT
-        {
+        if self.peer.sent_upto != append.prev_log_id || self.peer.round_trip() < overlap::DISTANT {
             return None;
         }
         self.peer.sent_upto.take()?;

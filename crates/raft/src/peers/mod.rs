@@ -46,11 +46,11 @@ pub struct Probe {
     pub round_trip: Duration,
     /// The round trip without the time that either member may have waited for a processor.
     pub distance: Duration,
-    /// The peer's limit on the memory for the index, or 0 if its release does not report it.
+    /// The peer's limit on the memory for the index.
     pub index_bytes_max: u64,
     /// False only if the peer has reported a shortage.
     pub has_disk_room: bool,
-    /// The peer's free bytes beyond its reserve, or `None` if its release does not report them.
+    /// The peer's free bytes beyond its reserve, or `None` while it is starting.
     pub disk_left: Option<u64>,
 }
 
@@ -214,7 +214,7 @@ impl Peers {
             true => Some(self.own_limit),
             false => {
                 let bytes = row.last_probe.map(|probe| probe.index_bytes_max).or(row.recalled_limit)?;
-                (bytes > 0).then_some(IndexLimit { bytes, member })
+                Some(IndexLimit { bytes, member })
             }
         });
         let summary = Summary {

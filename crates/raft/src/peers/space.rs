@@ -49,7 +49,7 @@ impl Peers {
     /// The most bytes that a quorum can still write. This member has `own` bytes left.
     ///
     /// Writes go on while any quorum has space, so one small disk among three does not count. A voter that is down
-    /// can store nothing. One that does not report its space is assumed to have enough.
+    /// can store nothing. One that is still starting is assumed to have enough.
     pub fn disk_left_in_quorum(&self, voters: &VoterSets, own: u64) -> Option<u64> {
         let table = self.table.lock();
         let left_on = |id: &NodeId| match *id == self.me {

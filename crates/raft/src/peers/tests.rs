@@ -146,7 +146,7 @@ fn probed(round_trip_ms: u64, index_bytes_max: u64) -> Observation {
 #[tokio::test(start_paused = true)]
 async fn only_voters_lengthen_the_waits_and_set_the_limit() {
     let peers = three_members();
-    for (peer, round_trip_ms, limit) in [(2, 10, 300), (3, 20, 0), (4, 200, 100)] {
+    for (peer, round_trip_ms, limit) in [(2, 10, 300), (3, 20, 400), (4, 200, 100)] {
         peers.record(peer, probed(round_trip_ms, limit));
     }
     peers.sum_up(voters(), |_| true);
@@ -175,5 +175,5 @@ async fn the_disk_that_counts_is_the_smallest_of_the_best_quorum() {
     peers.record(3, Observation::Probed(None));
     assert_eq!(peers.disk_left_in_quorum(&voters(), 900), Some(100), "member 3 is down");
     peers.record(3, Observation::Probed(probed(None)));
-    assert_eq!(peers.disk_left_in_quorum(&voters(), 900), Some(900), "member 3 runs an older release");
+    assert_eq!(peers.disk_left_in_quorum(&voters(), 900), Some(900), "member 3 is starting");
 }

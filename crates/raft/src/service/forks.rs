@@ -23,21 +23,19 @@ impl<L: LeaderHandler> PeerContext<L> {
     /// Fails if the leader `from` lacks entries that this member has committed. Its heartbeats are then refused too,
     /// because they would keep this member from electing another leader.
     ///
-    /// `address` is the one that the leader advertises. Releases before 0.1.4 send none.
+    /// `address` is the one that the leader advertises.
     pub(super) fn check_same_history(
         &self,
         from: NodeId,
-        address: Option<&str>,
+        address: &str,
         append: &AppendEntriesRequest,
         compared: &[EntryChecksum],
     ) -> Result<(), Error> {
         if !self.log.is_contradicted_by(append, compared) {
-            return address.map_or(Ok(()), |address| self.leader.check_leader(from, address));
+            return self.leader.check_leader(from, address);
         }
 
-        if let Some(address) = address {
-            self.leader.note_contradiction(from, address, append.vote.leader_id.term);
-        }
+        self.leader.note_contradiction(from, address, append.vote.leader_id.term);
         Err(other_history(from))
     }
 

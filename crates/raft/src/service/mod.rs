@@ -46,6 +46,7 @@ use super::{
     link::pace_response,
     log_store::LogStore,
     members::{MemberStatus, Members, in_progress},
+    older_peers,
     peer_clients::{LeaseTime, MESSAGE_BYTES_MAX, PeerClients},
     peers::{Observation, Peers},
     read_lease::{Cause, Position, ReadLeases},
@@ -82,7 +83,7 @@ pub trait BootstrapHandler: Send + Sync + 'static {
 
     /// Reports a call from a cluster to which this member does not belong. The caller expected one of its own members
     /// at the address `dialled`.
-    fn called_by_stranger(&self, call: Call, dialled: Option<&str>);
+    fn called_by_stranger(&self, call: Call, dialled: &str);
 }
 
 /// Answers read index requests from followers.
@@ -266,14 +267,23 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         quorate_transport::serve(connections, settings, service, incoming, stop).await;
     }
 
-    /// Reads the envelope of a call, and reports it if it is meant for a member of another cluster.
-    fn envelope<T>(&self, request: &Request<T>) -> Result<Envelope, Status> {
+    /// Reads the envelope of a call, and the address that the caller has dialled. Every call passes through here, so
+    /// none is accepted from a peer that is too old.
+    fn open<'a, T>(&self, request: &'a Request<T>) -> Result<(Envelope, &'a str), Status> {
         let envelope = Envelope::open(request.metadata());
         let envelope = envelope.map_err(|why| self.refusals.refuse(None, Error::Invalid(why)))?;
+
+        let dialled = older_peers::dialled(request.metadata());
+        let dialled = dialled.map_err(|error| self.refusals.refuse(Some(envelope), error))?;
+        Ok((envelope, dialled))
+    }
+
+    /// Reads the envelope of a call, and reports it if it is meant for a member of another cluster.
+    fn envelope<T>(&self, request: &Request<T>) -> Result<Envelope, Status> {
+        let (envelope, dialled) = self.open(request)?;
         let Envelope { cluster_id, from: caller, to: called } = envelope;
         if cluster_id != 0 && called != 0 && self.cluster_id.get() != Some(&cluster_id) {
             let is_from_leader = request.extensions().get::<FromLeader>().is_some();
-            let dialled = envelope::dialled(request.metadata());
             self.bootstrap.called_by_stranger(Call { cluster_id, caller, called, is_from_leader }, dialled);
         }
         Ok(envelope)
@@ -297,44 +307,30 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
     /// envelope.
     fn admit<T>(&self, request: &Request<T>) -> Result<(&PeerContext<L>, Envelope), Status> {
         let (context, envelope) = self.admit_caller(request, self.addressed(request)?)?;
-        // Only the first release sets this header, and it would misread the answers.
-        if request.metadata().contains_key("grpc-timeout") && context.members.log_format() == 1 {
-            let why = format!(
-                "member {} runs the first release, which cannot work with later ones: stop it and upgrade it \
-                 (docs/upgrade-from-0.1.0.md)",
-                envelope.from
-            );
-            return Err(self.refusals.refuse(Some(envelope), Error::Invalid(why)));
-        }
         context.check_takes_part()?;
         Ok((context, envelope))
     }
 
     /// Like [`admit`](Self::admit), for a call that only a leader makes. Also checks the address that the leader
-    /// advertises. Releases before 0.1.4 do not send their address, so their calls skip that check.
+    /// advertises.
     fn admit_leader<T>(&self, request: &mut Request<T>) -> Result<(&PeerContext<L>, Envelope), Status> {
         request.extensions_mut().insert(FromLeader);
         let (context, caller) = self.admit(request)?;
-        if let Some(address) = envelope::advertised(request.metadata()) {
-            let checked = context.leader.check_leader(caller.from, address);
-            checked.map_err(|error| self.refusals.refuse(Some(caller), error))?;
-        }
+        let checked = context.leader.check_leader(caller.from, envelope::advertised(request.metadata()));
+        checked.map_err(|error| self.refusals.refuse(Some(caller), error))?;
         Ok((context, caller))
     }
 
-    /// Like [`admit`](Self::admit), but also refuses a caller that is a copy of a member (see `copies`). Releases
-    /// before 0.1.3 do not identify their process, so their calls skip that check.
+    /// Like [`admit`](Self::admit), but also refuses a caller that is a copy of a member (see `copies`).
     fn admit_original<'a, T>(
         &'a self,
         request: &Request<T>,
     ) -> impl Future<Output = Result<(&'a PeerContext<L>, Envelope), Status>> + use<'a, T, F, L> {
-        let (admitted, process) = (self.admit(request), envelope::process(request.metadata()));
+        let (admitted, process) = (self.admit(request), older_peers::process(request.metadata()));
         async move {
             let (context, caller) = admitted?;
-            if let Some(process) = process {
-                let checked = context.check_not_a_copy(caller.from, process).await;
-                checked.map_err(|error| self.refusals.refuse(Some(caller), error))?;
-            }
+            let refused = |error| self.refusals.refuse(Some(caller), error);
+            context.check_not_a_copy(caller.from, process.map_err(refused)?).await.map_err(refused)?;
             Ok((context, caller))
         }
     }
@@ -365,10 +361,10 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
     /// has the same ids. What that says about the members must not stop the caller.
     fn check_called_here<T>(&self, request: &Request<T>, caller: Envelope) -> Result<(), Status> {
         let context = running(&self.context)?;
-        let dialled = envelope::dialled(request.metadata()).filter(|_| caller.to != 0);
-        let Some(dialled) = dialled.filter(|dialled| !context.has_address(self.me, dialled)) else {
+        let (_, dialled) = self.open(request)?;
+        if caller.to == 0 || context.has_address(self.me, dialled) {
             return Ok(());
-        };
+        }
 
         let why = format!("the call is for {dialled}, which is not the address of this member {}", self.me);
         Err(self.refusals.refuse(Some(caller), Error::WrongCluster(why)))
@@ -421,7 +417,7 @@ async fn append<L: LeaderHandler>(
     context: Arc<OnceLock<PeerContext<L>>>,
     me: NodeId,
     from: NodeId,
-    address: Option<Arc<str>>,
+    address: Arc<str>,
     mut request: pb::AppendRequest,
 ) -> Result<Option<pb::AppendReply>, Status> {
     let context = running(&context)?;
@@ -430,14 +426,12 @@ async fn append<L: LeaderHandler>(
     let pb::AppendRequest { majority_delay_us, is_notice, .. } = request;
     let compared = std::mem::take(&mut request.compared);
     let append = context.validator(from).append(request).map_err(Status::invalid_argument)?;
-    context.check_same_history(from, address.as_deref(), &append, &compared).map_err(refuse)?;
+    context.check_same_history(from, &address, &append, &compared).map_err(refuse)?;
     context.peers.pulse.beat();
     context.health.record_append(append.vote.leader_id.term, from, majority_delay_us);
     if let Some(acknowledged) = acknowledged.filter(|entry| context.log.has_forgotten(*entry, &append.vote)) {
         // An old disk may also have taken writes of its own since, which an append beyond its log cannot show.
-        if let Some(address) = &address {
-            context.leader.compare_log(from, address).await.map_err(refuse)?;
-        }
+        context.leader.compare_log(from, &address).await.map_err(refuse)?;
         return Err(refuse(context.leader.has_forgotten(acknowledged)));
     }
     let (purpose, bytes) = Purpose::of_append(&append);
@@ -453,6 +447,7 @@ async fn append<L: LeaderHandler>(
         promise_ms: context.promise_ms(),
         low_space: context.space.report().map(Into::into),
         health: Some(context.health.report(&context.peers)),
+        // A leader of 0.2.0 reads both flags.
         takes_pipelines: true,
         takes_notices: true,
         ..codec::append_reply_to_pb(response)
@@ -488,7 +483,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     async fn append(&self, mut request: Request<Streaming<pb::AppendRequest>>) -> Answer<Self::AppendStream> {
         let (_, caller) = self.admit_leader(&mut request)?;
         let (me, context, refusals) = (self.me, self.context.clone(), self.refusals.clone());
-        let address = envelope::advertised(request.metadata()).map(Arc::<str>::from);
+        let address = Arc::<str>::from(envelope::advertised(request.metadata()));
         let answers = request.into_inner();
         // `unconstrained` turns off tokio's cooperative yielding. If an append yielded before it reached Raft, a
         // later append could overtake it.
@@ -535,7 +530,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     ) -> Answer<pb::SnapshotReply> {
         let (context, caller) = self.admit_leader(&mut request)?;
         let validator = context.validator(caller.from);
-        let address = envelope::advertised(request.metadata()).map(str::to_owned);
+        let address = envelope::advertised(request.metadata()).to_owned();
         snapshot::receive(context, self.me, validator, address, request.into_inner()).await.map(Response::new)
     }
 
@@ -637,7 +632,9 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     }
 
     async fn join(&self, request: Request<pb::JoinRequest>) -> Answer<pb::JoinReply> {
-        if request.get_ref().member_id != 0 {
+        if request.get_ref().member_id == 0 {
+            self.open(&request)?;
+        } else {
             // The caller may know only the address of this member, not its id.
             let (_, caller) = self.admit_caller(&request, self.envelope(&request)?)?;
             self.check_called_here(&request, caller)?;
@@ -671,7 +668,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     async fn locate(&self, request: Request<pb::LocateRequest>) -> Answer<pb::LocateReply> {
         // A starting member asks the peers of its last applied membership, which may have left long ago. So this call
         // must not make a new member at such an address believe that it has lost its data.
-        let caller = Envelope::open(request.metadata()).map_err(Status::invalid_argument)?;
+        let (caller, _) = self.open(&request)?;
         let (context, _) = self.admit_caller(&request, caller)?;
         self.check_called_here(&request, caller)?;
         context.locate(request.get_ref().member_id).await.map(Response::new).map_err(refuse)

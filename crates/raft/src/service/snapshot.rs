@@ -34,7 +34,7 @@ pub async fn receive<L: LeaderHandler>(
     context: &PeerContext<L>,
     me: NodeId,
     validator: Validator,
-    leader_address: Option<String>,
+    leader_address: String,
     mut chunks: Streaming<pb::SnapshotChunk>,
 ) -> Result<pb::SnapshotReply, Status> {
     let head = match next(&mut chunks).await? {
@@ -51,9 +51,7 @@ pub async fn receive<L: LeaderHandler>(
     let snapshot = verify(&file, &meta).await?;
 
     // Unlike an append, a snapshot does not show whether it would overwrite entries that its sender has never had.
-    if let Some(address) = leader_address {
-        context.leader.compare_log(validator.from, &address).await.map_err(refuse)?;
-    }
+    context.leader.compare_log(validator.from, &leader_address).await.map_err(refuse)?;
 
     context.leader.expect_snapshot(meta.last_log_id.map_or(0, |at| at.index())).await.map_err(refuse)?;
     let raft = context.raft.clone();

@@ -4,10 +4,7 @@
 use std::time::Duration;
 
 use futures::stream;
-use quorate_raft::{
-    envelope::Envelope,
-    wire::{self as pb, snapshot_chunk::Part},
-};
+use quorate_raft::wire::{self as pb, snapshot_chunk::Part};
 use tonic::{Code, Response, Status};
 
 use super::snapshots::PeerCaller;
@@ -28,20 +25,20 @@ enum Forged {
 
 impl PeerCaller {
     async fn forge(&self, message: Forged) -> Result<(), Status> {
-        let PeerCaller { mut client, envelope } = self.clone();
+        let mut client = self.client.clone();
         match message {
-            Forged::Vote(vote) => client.vote(envelope.wrap(vote)).await.map(drop),
-            Forged::PreVote(vote) => client.pre_vote(envelope.wrap(vote)).await.map(drop),
+            Forged::Vote(vote) => client.vote(self.request(vote)).await.map(drop),
+            Forged::PreVote(vote) => client.pre_vote(self.request(vote)).await.map(drop),
             Forged::Append(append) => {
-                let answers = client.append(envelope.wrap(stream::iter([append]))).await;
+                let answers = client.append(self.request(stream::iter([append]))).await;
                 answers.map(Response::into_inner)?.message().await.map(drop)
             }
             Forged::Snapshot(head) => {
                 let chunk = pb::SnapshotChunk { part: Some(Part::Head(head)) };
-                client.snapshot(envelope.wrap(stream::iter([chunk]))).await.map(drop)
+                client.snapshot(self.request(stream::iter([chunk]))).await.map(drop)
             }
-            Forged::Transfer(transfer) => client.transfer_leader(envelope.wrap(transfer)).await.map(drop),
-            Forged::Found(found) => client.found(envelope.wrap(found)).await.map(drop),
+            Forged::Transfer(transfer) => client.transfer_leader(self.request(transfer)).await.map(drop),
+            Forged::Found(found) => client.found(self.request(found)).await.map(drop),
         }
     }
 }
@@ -76,7 +73,6 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
         ),
         (Forged::Append(pb::AppendRequest { vote: of_another(true), ..append.clone() }), "for member 3"),
         (Forged::Append(pb::AppendRequest { commit: far, ..append.clone() }), "the maximum index"),
-        (Forged::Append(pb::AppendRequest { acknowledged: beyond, ..append }), "lacks entries"),
         (
             Forged::Snapshot(pb::SnapshotHead { vote: vote(GREATEST, true), ..head.clone() }),
             "exceeds the maximum term",
@@ -85,6 +81,8 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
         (Forged::Transfer(pb::TransferRequest { last: far, ..transfer }), "the maximum index"),
         (Forged::Transfer(pb::TransferRequest { from: of_another(true), ..transfer }), "for member 3"),
         (Forged::Found(pb::FoundRequest { cluster_id: 1, members: vec![] }), "cannot found the cluster"),
+        // This one comes last, because the receiver then rejects member 2 as a leader until it has asked that member.
+        (Forged::Append(pb::AppendRequest { acknowledged: beyond, ..append }), "lacks entries"),
     ]
 }
 
@@ -106,8 +104,9 @@ async fn a_forged_message_is_refused_and_changes_nothing() {
         })
         .await;
         let (term, last) = (members.node(to).header("").term, members.node(to).status().await.last_log_index);
+        let caller = members.caller(2, to).await;
         for (message, expected) in forged(term, last) {
-            let refused = members.caller(to).forge(message).await.expect_err(expected);
+            let refused = caller.forge(message).await.expect_err(expected);
             assert!(refused.message().contains(expected), "{expected:?} is not in {refused:?}");
         }
         assert_eq!(members.node(to).header("").term, term, "a refused message raised the term");
@@ -117,16 +116,15 @@ async fn a_forged_message_is_refused_and_changes_nothing() {
     // Only the leader of the term gets as far as the check of what a member has acknowledged.
     let term = members.node(3).header("").term;
     let index = members.node(3).status().await.last_log_index + 1000;
-    let leader =
-        PeerCaller { envelope: Envelope { from: 1, ..members.caller(3).envelope }, ..members.caller(3) };
+    let leader = members.caller(1, 3).await;
     let vote = Some(pb::Vote { term, node_id: 1, committed: true });
     let claim =
         pb::AppendRequest { vote, acknowledged: Some(pb::LogId { term, index }), ..Default::default() };
     let refused = leader.forge(Forged::Append(claim)).await.expect_err("a false claim");
     assert!(refused.message().contains("never acknowledged"), "{refused:?}");
 
-    let non_member =
-        PeerCaller { envelope: Envelope { from: 9, ..members.caller(1).envelope }, ..members.caller(1) };
+    let mut non_member = members.caller(2, 1).await;
+    non_member.envelope.from = 9;
     let vote = pb::Vote { term: 100, node_id: 9, committed: false };
     let campaign = pb::VoteRequest { vote: Some(vote), last: None, leadership_transfer: true };
     let refused = non_member.forge(Forged::Vote(campaign)).await.expect_err("the sender is not a member");

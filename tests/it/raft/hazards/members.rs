@@ -2,6 +2,7 @@
 //! shutdowns. The members in these tests run in the test process.
 
 use std::{
+    collections::BTreeMap,
     fs,
     time::{Duration, Instant},
 };
@@ -12,6 +13,7 @@ use quorate_client::env::Env;
 use quorate_client::pb::v1;
 use quorate_raft::{
     envelope::Envelope,
+    peer_clients::PeerClients,
     wire::{
         self as pb,
         peer_server::{Peer, PeerServer},
@@ -33,10 +35,15 @@ impl Members {
         }
     }
 
-    /// Sends peer requests to member `to` as if from member 2.
-    pub fn caller(&self, to: NodeId) -> PeerCaller {
+    /// Sends peer requests to member `to` as if from the running member `from`.
+    pub async fn caller(&self, from: NodeId, to: NodeId) -> PeerCaller {
+        let config = self.config(to);
+        let clients = PeerClients::anonymous(Env::real().net(), BTreeMap::new());
+        let mut sender = clients.to(0, &config.members[&from].peer).expect("an address");
+        let sender = sender.identify(pb::IdentifyRequest::default()).await.expect("the sender runs");
+
         let cluster_id = self.node(to).header("").cluster_id;
-        PeerCaller::between(&self.config(to).members[&to].peer, Envelope { cluster_id, from: 2, to })
+        PeerCaller::new(config, Envelope { cluster_id, from, to }, sender.process)
     }
 }
 
@@ -52,7 +59,7 @@ async fn h2_a_restarted_voter_votes_only_for_a_leadership_transfer() {
     let mut members = Members::start(|_| ()).await;
     members.stop(3).await;
     members.restart(3, long_vote_guard).await.expect("a restart");
-    let caller = members.caller(3);
+    let caller = members.caller(2, 3).await;
     for pre in [true, false] {
         let refused = caller.ask_for_vote(pre, false).await.expect_err("the vote guard is active");
         assert_eq!(refused.code(), Code::Unavailable, "{refused:?}");
@@ -69,7 +76,7 @@ async fn h2_a_restarted_voter_votes_only_for_a_leadership_transfer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn h2_a_voter_that_cannot_have_promised_a_lease_is_not_delayed() {
     let unused = Members::bootstrap(Env::real(), 3, long_vote_guard).await;
-    let vote = unused.caller(3).ask_for_vote(true, false).await;
+    let vote = unused.caller(2, 3).await.ask_for_vote(true, false).await;
     vote.expect("control: a member that has never voted has no vote guard");
 
     let mut single = Members::start_ready(1, |_| ()).await;
@@ -234,7 +241,7 @@ async fn h2_a_voter_that_restarts_with_shorter_timeouts_keeps_its_longer_promise
     let began = Instant::now();
     let short = |config: &mut Config| config.election_timeout_max = Duration::from_millis(600);
     members.restart(3, short).await.expect("a restart");
-    let (caller, path) = (members.caller(3), members.config(3).data_dir.join("identity.toml"));
+    let (caller, path) = (members.caller(2, 3).await, members.config(3).data_dir.join("identity.toml"));
     let votes = eventually("the vote guard is over", SOON, async || {
         let Err(refused) = caller.ask_for_vote(true, false).await else { return Ok(began.elapsed()) };
         assert!(refused.message().contains("cannot vote yet"), "{refused:?}");

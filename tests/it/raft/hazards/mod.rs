@@ -12,6 +12,7 @@ mod forged;
 mod handover;
 mod installations;
 mod members;
+mod older_peers;
 mod read_index_stream;
 mod restart;
 mod snapshot_sender;

@@ -8,7 +8,7 @@ use futures::stream;
 use quorate::Config;
 use quorate_raft::{
     codec::{encode_membership, snapshot_head},
-    envelope::Envelope,
+    envelope::{ADVERTISED, DIALLED, Envelope, with_process},
     types::{EntryPayload, RaftLogId, SnapshotMeta, StoredMembership, Vote},
     wire::{self as pb, SnapshotReply, entry::Payload, peer_client::PeerClient, snapshot_chunk::Part},
 };
@@ -17,7 +17,7 @@ use quorate_store::{
     storage::MemoryEngine,
 };
 use quorate_types::{Level, LogId, Put};
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Request, Status, transport::Channel};
 
 use super::fixture::bootstrap;
 use crate::support::members::Members;
@@ -73,17 +73,31 @@ impl Image {
 pub struct PeerCaller {
     pub client: PeerClient<Channel>,
     pub envelope: Envelope,
+    /// The receiver's address.
+    pub dialled: String,
+    /// The address of the member that is impersonated.
+    pub advertised: String,
+    /// The process of the member that is impersonated.
+    pub process: u64,
 }
 
 impl PeerCaller {
-    /// Sends requests to member 1 as member 2.
-    pub fn new(addr: &str, cluster_id: u64) -> PeerCaller {
-        PeerCaller::between(addr, Envelope { cluster_id, from: 2, to: 1 })
+    /// Creates a caller that uses the addresses in `config`.
+    pub fn new(config: &Config, envelope: Envelope, process: u64) -> PeerCaller {
+        let address_of = |id| config.members.get(&id).map(|addr| addr.peer.clone()).unwrap_or_default();
+        let (dialled, advertised) = (address_of(envelope.to), address_of(envelope.from));
+
+        let channel = Channel::from_shared(format!("http://{dialled}")).expect("an address").connect_lazy();
+        PeerCaller { client: PeerClient::new(channel), envelope, dialled, advertised, process }
     }
 
-    pub fn between(addr: &str, envelope: Envelope) -> PeerCaller {
-        let channel = Channel::from_shared(format!("http://{addr}")).expect("an address").connect_lazy();
-        PeerCaller { client: PeerClient::new(channel), envelope }
+    /// Creates a request with all the metadata by which a member identifies itself.
+    pub fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = with_process(self.envelope.wrap(message), self.process);
+        for (key, address) in [(DIALLED, &self.dialled), (ADVERTISED, &self.advertised)] {
+            request.metadata_mut().insert(key, address.parse().expect("an address"));
+        }
+        request
     }
 
     /// Requests a vote in a much later term, claiming a log so long that no voter can reject it as
@@ -101,7 +115,7 @@ impl PeerCaller {
         let vote = pb::Vote { term, node_id: self.envelope.from, committed: false };
         let last = pb::LogId { term: term - 1, index: 1_000_000 };
         let request = pb::VoteRequest { vote: Some(vote), last: Some(last), leadership_transfer: transfer };
-        let request = self.envelope.wrap(request);
+        let request = self.request(request);
         let mut client = self.client.clone();
         let answer = if pre { client.pre_vote(request).await } else { client.vote(request).await };
         answer.map(tonic::Response::into_inner)
@@ -124,7 +138,7 @@ impl PeerCaller {
             entries: (prev.index + 1..=prev.index + count).map(blank).collect(),
             acknowledged: None,
         };
-        let request = self.envelope.wrap(stream::iter([request]));
+        let request = self.request(stream::iter([request]));
         let mut answers = self.client.clone().append(request).await?.into_inner();
         answers.message().await?.ok_or_else(|| Status::unavailable("no answer"))
     }
@@ -138,7 +152,7 @@ impl PeerCaller {
         let mut parts = image.stream();
         change(&mut parts);
         let chunks = parts.into_iter().map(|part| pb::SnapshotChunk { part: Some(part) });
-        let request = self.envelope.wrap(stream::iter(chunks));
+        let request = self.request(stream::iter(chunks));
         self.client.clone().snapshot(request).await.map(tonic::Response::into_inner)
     }
 }
@@ -213,10 +227,10 @@ struct Isolated {
 
 async fn isolated_member() -> Isolated {
     let mut members = Members::start(embedded::no_elections).await;
+    let peer = members.caller(2, 1).await;
     members.stop(2).await;
     members.stop(3).await;
     let node = members.node(1).clone();
-    let peer = PeerCaller::new(&members.config(1).members[&1].peer, node.header("").cluster_id);
     let last_log_index = node.status().await.last_log_index;
     Isolated { members, peer, last_log_index }
 }

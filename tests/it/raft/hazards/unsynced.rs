@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
 };
 
 use openraft::{
@@ -45,10 +45,7 @@ use super::{
     },
     snapshots::{Image, PeerCaller},
 };
-use crate::{
-    raft::openraft_suite::Machine as Toy,
-    support::{SOON, ports},
-};
+use crate::{raft::openraft_suite::Machine as Toy, support::SOON};
 
 /// A write that the other members have committed, while the leader's own disk has not synced it.
 struct UnsyncedWrite {
@@ -134,7 +131,7 @@ async fn a_snapshot_is_published_only_after_the_conflicting_entries_are_off_the_
     assert!(snapshots.newest().expect("a directory").is_some());
 }
 
-/// A stub for the node's handlers, which the peer service requires but these tests never call.
+/// A stub for the node's handlers, which the peer service requires.
 struct UnusedNode;
 
 impl BootstrapHandler for UnusedNode {
@@ -146,7 +143,7 @@ impl BootstrapHandler for UnusedNode {
         Err(Error::ShuttingDown)
     }
 
-    fn called_by_stranger(&self, _call: quorate_identity::Call, _dialled: Option<&str>) {}
+    fn called_by_stranger(&self, _call: quorate_identity::Call, _dialled: &str) {}
 }
 
 impl ReadIndexHandler for UnusedNode {
@@ -184,8 +181,8 @@ impl LeaderHandler for UnusedNode {
 
     fn note_member_ahead(&self, _: NodeId, _: u64) {}
 
-    fn check_leader(&self, _: NodeId, _: &str) -> Result<(), Error> {
-        Ok(())
+    fn check_leader(&self, from: NodeId, _: &str) -> Result<(), Error> {
+        if from == UNLISTED_LEADER { Err(Error::Invalid(format!("{from} is not listed"))) } else { Ok(()) }
     }
 
     async fn compare_state(&self, _: NodeId, _: CompareRequest) -> Result<Fingerprint, Error> {
@@ -213,23 +210,26 @@ impl LeaderHandler for UnusedNode {
 
 const CLUSTER: u64 = 7;
 pub const TERM: u64 = 5;
+/// The process of each other member.
+const PROCESS: u64 = 11;
+/// A member that the follower does not accept as its leader.
+pub const UNLISTED_LEADER: NodeId = 9;
 
 /// Member 1, following member 2 through the peer service. Its disk syncs only when the test triggers it.
 pub struct Follower {
     pub raft: Raft<Applier>,
     _machine_dir: tempfile::TempDir,
     pub disk: Arc<Queue>,
-    addr: String,
+    config: quorate::Config,
 }
 
-async fn append(raft: &Raft<Applier>, upto: u64) {
-    let config = config();
+async fn append(raft: &Raft<Applier>, config: &quorate::Config, upto: u64) {
     let entries = (1..=upto).map(|index| blank(TERM, index));
     let request = AppendEntriesRequest {
         vote: Vote::new_committed(TERM, 2),
         prev_log_id: None,
         leader_commit: (upto > 0).then(|| RaftLogId::new_term_index(TERM, upto)),
-        entries: std::iter::once(bootstrap(&config)).chain(entries).collect(),
+        entries: std::iter::once(bootstrap(config)).chain(entries).collect(),
     };
     let answer = raft.append_entries(request).await;
     assert!(answer.expect("Raft is running").is_ok());
@@ -258,7 +258,14 @@ impl Follower {
         };
         let settings = openraft::Config { enable_elect: false, ..protected(&config) };
         let raft = Raft::new(1, Arc::new(settings), network, log.clone(), applier).await.expect("raft");
-        while_syncing(&disk, append(&raft, 0)).await;
+        while_syncing(&disk, append(&raft, &config, 0)).await;
+
+        // The other members do not run, so pretend that they have identified themselves.
+        let peer_clients = PeerClients::new(1, CLUSTER, Env::real().net(), BTreeMap::new());
+        for (id, addr) in &config.members {
+            peer_clients.to(*id, &addr.peer).expect("an address").link.process.store(PROCESS, Relaxed);
+        }
+
         let context = PeerContext {
             health: super::fixture::health(&config),
             peers: followers(&config),
@@ -267,22 +274,23 @@ impl Follower {
             snapshots,
             space: Arc::new(DiskSpace::new(0, 0, || Ok(FreeSpace::UNLIMITED))),
             members,
-            peer_clients: Arc::new(PeerClients::new(1, CLUSTER, Env::real().net(), BTreeMap::new())),
+            peer_clients: Arc::new(peer_clients),
             read_leases: read_leases(&config),
             promise: config.promise(),
             vote_guard_until: Env::real().now(),
             leader_contact: Box::new(|| ()),
             leader: UnusedNode,
         };
-        Follower { raft, _machine_dir, disk, addr: serve(context) }
+        serve(context, &config.members[&1].peer);
+        Follower { raft, _machine_dir, disk, config }
     }
 
     /// Starts a follower that has committed entries 1 to 4 in memory, but has not synced them to disk.
     async fn start_unsynced() -> Follower {
         let follower = Follower::start().await;
         // Append in a separate task, because the call returns only once the entries are durable.
-        let raft = follower.raft.clone();
-        tokio::spawn(async move { append(&raft, 4).await });
+        let (raft, config) = (follower.raft.clone(), follower.config.clone());
+        tokio::spawn(async move { append(&raft, &config, 4).await });
         let wait = follower.raft.wait(Some(SOON));
         wait.metrics(|m| m.last_log_index == Some(4), "entries in memory").await.expect("entries");
         follower
@@ -290,7 +298,7 @@ impl Follower {
 
     /// Sends requests to the follower as the member `from`.
     pub fn peer(&self, from: u64) -> PeerCaller {
-        PeerCaller::between(&self.addr, Envelope { cluster_id: CLUSTER, from, to: 1 })
+        PeerCaller::new(&self.config, Envelope { cluster_id: CLUSTER, from, to: 1 }, PROCESS)
     }
 }
 
@@ -299,9 +307,8 @@ fn image() -> Image {
     Image::of(&config(), TERM, 4)
 }
 
-/// Starts one member's peer service, and returns its address.
-fn serve(context: PeerContext<UnusedNode>) -> String {
-    let addr = ports::free_addr();
+/// Starts one member's peer service.
+fn serve(context: PeerContext<UnusedNode>, addr: &str) {
     let service = PeerService {
         me: 1,
         cluster_id: Arc::new(OnceLock::from(CLUSTER)),
@@ -314,7 +321,6 @@ fn serve(context: PeerContext<UnusedNode>) -> String {
     };
     let server = tonic::transport::Server::builder().add_service(PeerServer::new(service));
     tokio::spawn(server.serve(addr.parse().expect("an address")));
-    addr
 }
 
 #[tokio::test]

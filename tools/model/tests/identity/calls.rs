@@ -205,7 +205,7 @@ impl World {
             id,
             old: address(old),
             new: address(mover),
-            announcer: Some(process_of(mover)),
+            announcer: process_of(mover),
             at_old: self.answer(judge, old, rules),
             at_new: self.answer(judge, mover, rules),
             witnesses,

@@ -177,7 +177,7 @@ impl Story {
         let cluster_id = args.number("cluster").expect("the caller's cluster");
 
         let call = Call { cluster_id, caller, called, is_from_leader: args.flag("leader") };
-        self.record().observe_call(call, Some(&args.text("dialled").unwrap_or(own)));
+        self.record().observe_call(call, &args.text("dialled").unwrap_or(own));
     }
 
     fn append(&mut self, leader: &str) {
@@ -208,7 +208,7 @@ impl Story {
 
         let change = Move {
             id: usual_id(&old),
-            announcer: Some(usual_id(&new)),
+            announcer: usual_id(&new),
             at_old: answer_at(&old),
             at_new: answer_at(&new),
             witnesses: witnesses.collect(),

@@ -11,13 +11,7 @@ use crate::identity::calls::{Calls, Via, answer};
 impl IdentityMonitor {
     /// Fails unless the member `id` may use `new` instead of `old` as its peer address. Starts to dial the new address,
     /// if it cannot be committed otherwise. `announcer` is the process that has asked.
-    pub async fn follow_move(
-        &self,
-        id: NodeId,
-        old: &str,
-        new: &str,
-        announcer: Option<u64>,
-    ) -> Result<(), Error> {
+    pub async fn follow_move(&self, id: NodeId, old: &str, new: &str, announcer: u64) -> Result<(), Error> {
         let (members, me) = (&self.members, self.base.config.id);
         if id == me {
             members.use_announced(id, new.to_owned());
