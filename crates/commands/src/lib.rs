@@ -109,7 +109,7 @@ impl ClientCommand {
                 Self::Members => cluster::members(context).await,
                 Self::Member(command) => member::run(context, command).await,
                 Self::TransferLeader { id } => member::change(context, MemberChange::Lead(id), false).await,
-                Self::Upgrade => member::upgrade(context).await,
+                Self::Upgrade => member::change(context, MemberChange::Upgrade, false).await,
                 Self::Hash { revision } => cluster::hash(context, revision).await,
             }
         })

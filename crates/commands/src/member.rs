@@ -1,20 +1,14 @@
 //! The commands `member`, `transfer-leader` and `upgrade`.
 
-use std::{process::ExitCode, time::Duration};
+use std::process::ExitCode;
 
-use futures::future::join_all;
-use quorate_types::{Error, MemberChange, NewMember};
-use tokio::time::{Instant, sleep};
+use quorate_types::{MemberChange, NewMember};
 
 use super::{
     Context, Failure,
     args::{MemberAddrArg, MemberCommand, OutputForm},
     cluster, note,
 };
-
-/// How long `upgrade` waits for the endpoints to apply the new log format, and how often it asks them.
-const APPLY_TIME_MAX: Duration = Duration::from_secs(2);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) async fn run(context: &mut Context<'_>, command: MemberCommand) -> Result<ExitCode, Failure> {
     let new = |MemberAddrArg { peer_addr, client_addr }| NewMember {
@@ -38,35 +32,6 @@ pub(super) async fn run(context: &mut Context<'_>, command: MemberCommand) -> Re
             change(context, MemberChange::Update { id, peer_addr, client_addr }, force).await
         }
     }
-}
-
-/// Raises the log format, and prints the members.
-pub(super) async fn upgrade(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
-    let answer = context.client.change_members(MemberChange::Upgrade, false, context.options()).await?;
-    // A leader of an older version reports success, because it knows of no newer format.
-    let (wanted, deadline) = (context.global.log_format, Instant::now() + APPLY_TIME_MAX);
-    loop {
-        let reached = log_format(context).await?;
-        if reached >= wanted {
-            break;
-        }
-        if Instant::now() >= deadline {
-            let why = format!("the log format is {reached}, not {wanted}: the leader runs an older version");
-            return Err(Error::ChangeRefused(why).into());
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-    cluster::print_members(context, answer.header, answer.members)?;
-    Ok(ExitCode::SUCCESS)
-}
-
-/// Returns the newest log format that an endpoint reports.
-async fn log_format(context: &Context<'_>) -> Result<u32, Error> {
-    let endpoints = context.client.endpoints();
-    let ask = |endpoint| context.client.status(endpoint, context.options());
-    let answers = join_all(endpoints.iter().map(String::as_str).map(ask)).await;
-    let formats = answers.into_iter().map(|answer| answer.map(|status| status.log_format));
-    formats.max_by_key(|format| format.as_ref().ok().copied()).unwrap_or(Ok(0))
 }
 
 /// Makes a membership change, and prints the resulting members.

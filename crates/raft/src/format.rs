@@ -13,6 +13,9 @@ use quorate_types::{Op, Txn};
 use super::types::Peer;
 
 /// The newest log format that this version reads. Increase it when an operation is added or a rule changes.
+///
+/// The previous release reads this format too, and two places rely on that. A release that increases it must handle
+/// founding members that run the previous release, and a leader of that release, which reports an upgrade as done.
 pub const LOG_FORMAT: u32 = 4;
 
 /// The first log format in which the signing key can be replaced, and a user's locks end with the user.

@@ -113,7 +113,6 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
         }
     }
     let mut cli = Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?;
-    cli.global.log_format = quorate_node::LOG_FORMAT;
     cli.global.uses_endpoints = endpoints.is_some();
     cli.global.endpoints_explicit = endpoints == Some(ValueSource::CommandLine);
     cli.global.endpoints_defaulted = endpoints == Some(ValueSource::DefaultValue);

@@ -19,8 +19,11 @@ const PAGE: &str = "docs/limits.md";
 const NAMES: &str = "name in the error";
 const NO_CONSTANT: &str = "name the constant after the value, as <!-- FILE:NAME -->";
 
-/// Only a cluster that comes from 0.1.0 reports these limits, so [`UPGRADE_PAGE`] describes them.
-const OLD_LIMITS: [Limit; 3] = [Limit::PrevKvAnswerBytes, Limit::EtcdRangePairs, Limit::EtcdRangeBytes];
+/// No supported member reports these limits. They remain because programs can name them.
+const RETIRED_LIMITS: [Limit; 2] = [Limit::EtcdRangePairs, Limit::EtcdRangeBytes];
+
+/// Only a cluster with the log format of 0.1.0 reports this limit, so [`UPGRADE_PAGE`] describes it.
+const OLD_LIMIT: Limit = Limit::PrevKvAnswerBytes;
 const UPGRADE_PAGE: &str = "docs/upgrade-from-0.1.0.md";
 
 /// The errors in which a user can meet a limit, as the page spells them.
@@ -85,11 +88,9 @@ fn every_limit_of_too_large_has_a_row() {
     let upgrade = fs::read_to_string(root().join(UPGRADE_PAGE)).expect("the page on upgrades");
 
     let is_fixed = |name: &str| fixed.rows.iter().any(|row| row.names_in(NAMES).any(|listed| listed == name));
-    let is_old = |name: &str| {
-        OLD_LIMITS.iter().any(|old| old.name() == name) && upgrade.contains(&format!("`{name}`"))
-    };
+    let is_old = |name: &str| OLD_LIMIT.name() == name && upgrade.contains(&format!("`{name}`"));
 
-    let names = Limit::ALL.iter().map(|limit| limit.name());
+    let names = Limit::ALL.iter().filter(|limit| !RETIRED_LIMITS.contains(limit)).map(|limit| limit.name());
     report(
         names.filter(|name| !settings.has(name) && !is_fixed(name) && !is_old(name)).map(missing).collect(),
     );

@@ -43,9 +43,6 @@ pub struct GlobalArgs {
     /// True if the command connects to the endpoints.
     #[arg(skip)]
     pub uses_endpoints: bool,
-    /// The newest log format of this program, which `upgrade` expects the cluster to reach.
-    #[arg(skip)]
-    pub log_format: u32,
     /// True if `--endpoints` was given on the command line.
     #[arg(skip)]
     pub endpoints_explicit: bool,

@@ -52,8 +52,6 @@ pub struct Answer {
     pub peers: Vec<String>,
     /// How many of its `peers` the process would make voters of a new cluster.
     pub founders: u32,
-    /// The newest log format that the process can read, or 0 for the first release.
-    pub log_format: u32,
     pub is_serving: bool,
     /// The clusters for which the process stands aside, even while they are silent.
     pub stands_aside_for: BTreeSet<ClusterId>,

@@ -284,11 +284,6 @@ impl Record {
         answers.peek().is_some() && answers.all(|answer| answer.cluster() == own && own.is_some())
     }
 
-    /// Returns the newest log format that all processes at these addresses can read, if any has answered.
-    pub fn common_log_format<'a>(&self, addresses: impl Iterator<Item = &'a String>) -> Option<u32> {
-        addresses.flat_map(|address| self.answers_at(address)).map(|answer| answer.log_format).min()
-    }
-
     /// Returns the addresses at which another cluster answers that is no rival, each with that cluster.
     pub fn strangers(&self) -> BTreeSet<(String, ClusterId)> {
         let Some(data) = self.data() else { return BTreeSet::new() };

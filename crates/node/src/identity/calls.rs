@@ -186,7 +186,6 @@ pub fn answer(reply: IdentifyReply) -> Answer {
         left: reply.left_cluster_id,
         peers: reply.peers,
         founders: reply.founders,
-        log_format: reply.format,
         is_serving: reply.is_serving.unwrap_or_default(),
         stands_aside_for: reply.gives_way_to.into_iter().collect(),
         has_moved: reply.has_moved,

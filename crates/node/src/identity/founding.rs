@@ -25,7 +25,7 @@ use crate::{
         identity::Identity,
         settings::{founding_members, is_founder},
     },
-    start_error::{StartCause, StartError},
+    start_error::StartError,
 };
 
 /// The delay between attempts to reach the other members.
@@ -132,14 +132,8 @@ impl OwnIdentity {
         is_restored: bool,
     ) -> Result<Option<Founded>, StartError> {
         let mut members = founding_members(&self.config);
-        let others = || members.iter().filter(|(id, _)| **id != self.config.id);
-        let format = self.record.lock().common_log_format(others().map(|(_, peer)| &peer.peer_addr));
-        let format = format.map_or(LOG_FORMAT, |format| format.min(LOG_FORMAT));
-        if is_restored && format < LOG_FORMAT {
-            let why = "a founding member runs an older version, which cannot read the restored data: upgrade it first";
-            return Err(StartCause::Other.because(why));
-        }
-        for (id, peer) in others() {
+        let others = members.iter().filter(|(id, _)| **id != self.config.id);
+        for (id, peer) in others {
             let found = async |mut client: PeerClient| client.found(cluster_id, &members).await;
             if let Err(error) = calls.call(Via::Expected(*id), &peer.peer_addr, found).await {
                 warn!(member = id, %error, "a member could not join the new cluster");
@@ -154,7 +148,7 @@ impl OwnIdentity {
         }
         info!(cluster_id, members = ?members.keys().collect::<Vec<_>>(), "founded the cluster");
         for peer in members.values_mut() {
-            peer.format = format;
+            peer.format = LOG_FORMAT;
         }
         Ok(Some(Founded { cluster_id, members: Some(members) }))
     }

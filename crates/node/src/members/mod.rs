@@ -62,9 +62,6 @@ use crate::{
     write,
 };
 
-/// The first log format whose members understand membership changes.
-const MEMBERSHIP_FORMAT: u32 = 2;
-
 /// How often to check whether members have answered a heartbeat.
 const HEARTBEAT_POLL: Duration = Duration::from_millis(10);
 
@@ -186,7 +183,9 @@ impl MembershipChanges {
             self.check_demotion_lasts(change)?;
             self.check_space(purpose(change))?;
         }
-        self.check_versions(*change == MemberChange::Upgrade).await?;
+        if *change == MemberChange::Upgrade {
+            self.check_all_read_newest_format().await?;
+        }
 
         // `force` skips the checks that guard against an outage.
         let voters: BTreeSet<_> = self.leadership.membership().voter_ids().collect();
@@ -286,9 +285,6 @@ impl MembershipChanges {
     /// Checks, performs and audits the change that adds a member or updates its addresses.
     async fn execute_join(&self, plan: Plan, member: &NewMember, applicant: Applicant) -> Result<(), Error> {
         self.check_space(Purpose::Follow)?;
-        if applicant.is_new() {
-            self.check_versions(false).await?;
-        }
 
         // Begin the audit line first, so that it is written even if this call is cancelled.
         let id = plan.id;
@@ -381,28 +377,23 @@ impl MembershipChanges {
         self.space.check(purpose).map_err(|shortage| shortage.on(self.base.config.id))
     }
 
-    /// Checks that no member runs a version too old to understand the change. Only an upgrade needs the
-    /// newest log format and an answer from every member. It must remain possible to remove an unreachable one.
-    pub async fn check_versions(&self, is_upgrade: bool) -> Result<(), Error> {
+    /// Checks that every member answers, and can read the newest log format.
+    async fn check_all_read_newest_format(&self) -> Result<(), Error> {
         let membership = self.leadership.membership();
-        let needed = if is_upgrade { LOG_FORMAT } else { MEMBERSHIP_FORMAT };
-        if !is_upgrade && membership.nodes().all(|(_, peer)| peer.format >= needed) {
-            return Ok(());
-        }
-
         let others = membership.nodes().filter(|(id, _)| **id != self.base.config.id);
         let outdated = others.map(|(id, peer)| async move {
             let member = self.calls.identify(Via::Member(*id), &peer.peer_addr).await;
-            member.map_or(is_upgrade, |member| member.format < needed).then_some(*id)
+            member.ok().is_none_or(|member| member.format < LOG_FORMAT).then_some(*id)
         });
         let outdated: BTreeSet<_> = join_all(outdated).await.into_iter().flatten().collect();
         if outdated.is_empty() {
             return Ok(());
         }
 
-        let problem =
-            if is_upgrade { "are unreachable or run an older version" } else { "run an older version" };
-        Err(Error::ChangeRefused(format!("these members {problem}: {}", listed(&outdated))))
+        Err(Error::ChangeRefused(format!(
+            "these members are unreachable or run an older version: {}",
+            listed(&outdated)
+        )))
     }
 
     /// Checks that a majority of the resulting voters is reachable and caught up. A member being promoted

@@ -259,8 +259,8 @@ impl Current<'_> {
         Ok(Plan { id, change, voters, keeps_demoted: false, ..self.unchanged() })
     }
 
-    /// Extends a removal so that it cannot raise the cluster's log format. A leader of an older version
-    /// records a joining member with that member's own format.
+    /// Extends a removal so that it cannot raise the cluster's log format. A stored membership can mix formats,
+    /// because earlier releases recorded a joining member with that member's own.
     fn keeping_format(&self, removal: ChangeMembers<NodeId, Peer>) -> ChangeMembers<NodeId, Peer> {
         let format = self.format();
         let newer = self.membership.nodes().filter(|(_, peer)| peer.format > format);

@@ -169,7 +169,7 @@ impl Node {
         let log_format = self.inner.members.log_format();
         requester.check_id(grant.id, log_format)?;
 
-        // A member of the first release ignores the lowest id, and would generate another id than the others.
+        // Log format 1 has no lowest id.
         let applied_index = self.inner.state.view().applied.map_or(0, |at| at.index);
         let generated_id_min = if log_format == 1 {
             0

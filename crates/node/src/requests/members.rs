@@ -21,10 +21,6 @@ impl Node {
             let call = &self.enter(options).await?;
 
             let change = node.changes.with_plain_addresses(change)?;
-            if change == MemberChange::Upgrade && !node.leadership.leads() {
-                // A leader of an older version would report success, because it knows of no newer format.
-                node.changes.check_versions(true).await?;
-            }
 
             let request = ChangeMembersRequest { change: Some(change.clone().into()), force };
             let there = |_, mut client: PeerClient| {
