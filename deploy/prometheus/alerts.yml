@@ -26,8 +26,7 @@ groups:
           summary: "No member of {{ $labels.job }} answers"
           runbook: docs/runbook.md#cluster-down
       - alert: QuorateNoQuorum
-        # Members up to 0.1.6 report a leader that they have lost.
-        expr: quorate_has_leader == 0 or quorate_leader_contact_age_seconds > 5
+        expr: quorate_has_leader == 0
         for: 15s
         labels: { severity: critical }
         annotations:

@@ -8,7 +8,7 @@
 //! id          0  count:8  unit:4  checksum:19  random:20
 //! untimed id  1  checksum:31                   random:20
 //! ```
-//! Both have 52 bits, so they are below the generated ids. Clients of release 0.1.2 choose untimed ids.
+//! Both have 52 bits, so they are below the generated ids. Data from release 0.1.2 can have untimed ids.
 
 use std::time::Duration;
 

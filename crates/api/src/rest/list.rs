@@ -22,8 +22,7 @@ use super::{
 
 const DEFAULT_LIMIT: u64 = 1000;
 
-/// Begins a page token that names its cluster. A revision never begins with a zero. A member of 0.1.9 can issue
-/// a token without it.
+/// Begins every page token. A member of 0.2.0 looks for the cluster's id only in a token that begins with this.
 const TAGGED: &str = "0";
 
 /// Separates the last key from the cluster's id in a page token.
@@ -82,9 +81,6 @@ fn page_token(cluster: ClusterId, revision: Revision, last: &[u8]) -> String {
 fn parse_page(text: &str) -> Option<(Cursor, Vec<u8>)> {
     let (digits, position) = text.split_once('.')?;
     let (revision, position) = (digits.parse().ok()?, URL_SAFE_NO_PAD.decode(position).ok()?);
-    if !digits.starts_with(TAGGED) {
-        return Some((Cursor { cluster: None, revision }, position));
-    }
     let (last, id) = position.split_last_chunk()?;
     let cluster = Some(ClusterId::from_be_bytes(*id));
     Some((Cursor { cluster, revision }, last.strip_suffix(&SEPARATOR)?.to_vec()))

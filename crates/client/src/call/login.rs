@@ -313,8 +313,6 @@ impl Client {
         let answered = match self.call(&plan, || request.clone(), send).await {
             Ok(answered) => answered,
             Err(error) if error.refusal() == Some(Refusal::AuthDisabled) => return Ok(None),
-            // The member runs a version without users.
-            Err(Error::Protocol(_)) => return Ok(None),
             Err(error) => return Err(error),
         };
 

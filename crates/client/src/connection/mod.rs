@@ -45,9 +45,6 @@ const LARGE_READ_BYTES: usize = 1024;
 /// small one, and no other answer could arrive. Each stream's own window bounds its memory.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
-/// Members hold their refusals for older clients, which send only tonic's name.
-const USER_AGENT: &str = "quorate";
-
 /// A connection to one member.
 pub(super) struct Connection {
     pub address: String,
@@ -79,8 +76,8 @@ impl Connection {
             ended.store(io.is_none(), Relaxed);
             ready(io.take().ok_or("the connection was closed"))
         });
-        let endpoint = endpoint(address)?.user_agent(USER_AGENT).expect("the name is a valid header value");
-        let endpoint = net.with_keepalive(endpoint).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        let endpoint =
+            net.with_keepalive(endpoint(address)?).initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let channel = endpoint.connect_with_connector(once).await;
         Ok(Connection {
             channel: channel.map_err(|error| not_connected(address, root_cause(&error)))?,

@@ -6,7 +6,6 @@ use quorate_types::{CallOptions, Error, Limit};
 pub const REQUEST_ID: &str = "x-request-id";
 
 /// The metadata key of the cluster that a request is meant for. A member of another cluster refuses the request.
-/// The key does not begin with `quorate-`, because members of version 0.1.1 refuse such keys.
 pub const CLUSTER_ID: &str = "x-quorate-cluster-id";
 
 /// The metadata key of a token. The value is [`BEARER`] followed by the token.

@@ -66,7 +66,7 @@ impl Names {
     }
 }
 
-/// Members of earlier releases write to `NAME#NUMBER` first. Returns the `NAME` of such a file.
+/// Earlier releases wrote to `NAME#NUMBER` first. Returns the `NAME` of such a file.
 fn numbered_target(name: &str) -> Option<&str> {
     name.rsplit_once('#').filter(|(_, number)| number.parse::<u32>().is_ok()).map(|(target, _)| target)
 }

@@ -11,7 +11,7 @@ pub const SKIPPING_FORMAT: u32 = 3;
 /// How far into their range the ids of a cluster begin. A client that outlives its cluster must not renew or revoke a
 /// stranger's lease in the next one, and etcd's clients do not check the cluster's id.
 ///
-/// Members of earlier releases use no offset, and their ids stay below the start. The end is below 2^40, because
+/// Earlier releases used no offset, and their ids are below the start. The end is below 2^40, because
 /// `LockKey::of_entry` takes only nearer ids for those of one leader, which may resume its election after an upgrade.
 /// It is also well within the distance at which the generator skips the ids that clients have chosen.
 const OFFSETS: Range<u64> = 1 << 38..3 << 38;

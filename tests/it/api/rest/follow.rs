@@ -60,9 +60,7 @@ async fn a_cursor_of_another_cluster_makes_the_client_start_again() {
     let watch = format!("GET /v1/watch/?prefix=true&wait_ms=0&after_revision={}", listed["revision"]);
     let bound =
         format!("{watch}&cluster_id={}", listed["header"]["cluster_id"].to_string().trim_matches('"'));
-    // This token names the same page, without the cluster's id.
-    let bare_page = "GET /v1/list/c/?page=3.Yy8x";
-    for request in [&page, &watch, &bound, bare_page] {
+    for request in [&page, &watch, &bound] {
         old_curl.call(request).ok();
         assert!(curl.call(request).fails(410, "compacted").contains("rebuilt"));
     }
