@@ -133,16 +133,18 @@ impl PeerClients {
     }
 
     /// Returns the client for the member `target`. `addr` is the fallback if no newer address is known.
-    /// The error says why the address cannot be used.
-    pub fn to(&self, target: NodeId, addr: &str) -> Result<PeerClient, String> {
+    ///
+    /// # Errors
+    /// [`Error::Connection`] if the address is malformed. The member is then as unreachable as one that is down, until
+    /// its address is corrected.
+    pub fn to(&self, target: NodeId, addr: &str) -> Result<PeerClient, Error> {
         self.client(target, addr, |dialled, meant_for| self.link(target, dialled, meant_for))
     }
 
     /// Like [`PeerClients::to`], but the client has a connection of its own, on which no other message delays its calls.
-    pub fn on_new_connection(&self, target: NodeId, addr: &str) -> Result<PeerClient, String> {
+    pub fn on_new_connection(&self, target: NodeId, addr: &str) -> Result<PeerClient, Error> {
         self.client(target, addr, |dialled, meant_for| {
-            let dialer = Dialer::new(self.net.clone(), &Address::tidy(dialled))?;
-            Ok(self.new_link(target, dialer, meant_for))
+            Ok(self.new_link(target, self.dialer(target, dialled)?, meant_for))
         })
     }
 
@@ -151,8 +153,8 @@ impl PeerClients {
         &self,
         target: NodeId,
         addr: &str,
-        link: impl FnOnce(&str, &str) -> Result<Arc<Link>, String>,
-    ) -> Result<PeerClient, String> {
+        link: impl FnOnce(&str, &str) -> Result<Arc<Link>, Error>,
+    ) -> Result<PeerClient, Error> {
         let newest = self.members.peer_addr(target);
         let addr = newest.as_deref().unwrap_or(addr);
         let link = link(self.dial_overrides.get(&target).map_or(addr, String::as_str), addr)?;
@@ -205,7 +207,7 @@ impl PeerClients {
 
     /// Returns the link to `target` at `addr`, and creates it if necessary. `meant_for` is the address that the
     /// member advertises. It differs from `addr` if a dial override applies.
-    fn link(&self, target: NodeId, addr: &str, meant_for: &str) -> Result<Arc<Link>, String> {
+    fn link(&self, target: NodeId, addr: &str, meant_for: &str) -> Result<Arc<Link>, Error> {
         let mut links = self.links.lock();
         let dialer = match links.get(&target).filter(|known| known.addr == addr) {
             Some(known) if known.link.is_misdirected() && known.at.elapsed() >= REDIAL_INTERVAL => {
@@ -213,7 +215,7 @@ impl PeerClients {
                 known.dialer.clone()
             }
             Some(known) => return Ok(known.link.clone()),
-            None => Dialer::new(self.net.clone(), &Address::tidy(addr))?,
+            None => self.dialer(target, addr)?,
         };
         let link = self.new_link(target, dialer.clone(), meant_for);
         links.insert(
@@ -221,6 +223,12 @@ impl PeerClients {
             Dialled { addr: addr.to_owned(), link: link.clone(), at: Instant::now(), dialer },
         );
         Ok(link)
+    }
+
+    fn dialer(&self, target: NodeId, addr: &str) -> Result<Arc<Dialer>, Error> {
+        let unreachable =
+            |why| Error::Connection { endpoint: format!("member {target}"), why, maybe_committed: false };
+        Dialer::new(self.net.clone(), &Address::tidy(addr)).map_err(unreachable)
     }
 
     fn new_link(&self, target: NodeId, dialer: Arc<Dialer>, meant_for: &str) -> Arc<Link> {
@@ -447,5 +455,12 @@ mod tests {
         let error = leader.failed(&to_status(&Error::Removed(3), ""), RequestKind::Write);
         assert!(error.retryable() && !error.maybe_committed(), "{error:?}");
         assert!(*clients.removal().borrow());
+    }
+
+    #[tokio::test]
+    async fn a_member_with_a_malformed_address_is_unreachable() {
+        let clients = PeerClients::new(3, 7, Env::real().net(), BTreeMap::new());
+        let error = clients.to(1, "no address").err().expect("no client");
+        assert!(matches!(error, Error::Connection { maybe_committed: false, .. }), "{error:?}");
     }
 }

@@ -86,7 +86,7 @@ impl Monitor {
 
     /// Times a call that the other member answers at once. A heartbeat would not do: it waits for Raft's task.
     async fn probe(&self, member: NodeId, addr: &str) -> Result<Probe, Error> {
-        let mut peer = self.peer_clients.to(member, addr).map_err(Error::Protocol)?;
+        let mut peer = self.peer_clients.to(member, addr)?;
         let call = self.base.begin_internal(self.peers.timeouts().probe());
         let began = Instant::now();
         let mut reply = call.within("its answer", peer.identify(IdentifyRequest::default())).await??;

@@ -80,7 +80,7 @@ impl Calls {
             }
         };
         let late = |_| Err(Error::deadline(format!("an answer from {address}")));
-        let outcome = timeout(self.limit, send(client.map_err(Error::Invalid)?)).await;
+        let outcome = timeout(self.limit, send(client.map_err(|error| at(address, error))?)).await;
         outcome.unwrap_or_else(late).map_err(|error| at(address, error))
     }
 

@@ -151,7 +151,7 @@ pub async fn ask(
     request: &JoinRequest,
 ) -> Result<JoinReply, Error> {
     debug!(address, "asking the cluster to accept this member");
-    let mut client = peers.to(id, address).map_err(Error::Invalid)?;
+    let mut client = peers.to(id, address).map_err(|error| at(address, error))?;
     let late = |_| Err(Error::deadline(format!("an answer from {address}")));
     timeout(REQUEST_TIMEOUT, client.join(request.clone()))
         .await

@@ -338,10 +338,10 @@ impl LeaderTracker {
         loop {
             let attempt = match self.leader() {
                 Leader::Me => here().await,
-                Leader::Other(id, peer) => {
-                    let client = self.peer_clients.to(id, &peer.peer_addr).map_err(Error::Protocol)?;
-                    there(id, client).await
-                }
+                Leader::Other(id, peer) => match self.peer_clients.to(id, &peer.peer_addr) {
+                    Ok(client) => there(id, client).await,
+                    Err(unreachable) => Err(unreachable),
+                },
                 Leader::Unknown => Err(Error::NoLeader),
             };
             match attempt {

@@ -42,7 +42,7 @@ impl Writes {
         call: &Call,
     ) -> Result<Applied, Attempt> {
         let client = self.peer_clients.to(id, &peer.peer_addr);
-        let mut client = client.map_err(|why| Attempt::NotAppended(Error::Protocol(why)))?;
+        let mut client = client.map_err(|error| forward_failed(id, error))?;
 
         debug!(request_id = %call.request_id, leader = id, "forwarding to the leader");
         let request = ProposeRequest { command: proposal.encoded(), client: call.origin.client() };

@@ -103,7 +103,7 @@ impl PeerNetwork {
         if self.network.peers.stands_aside() {
             return Err(unreachable("this member stands aside because of a conflict"));
         }
-        self.network.peer_clients.to(self.target, &self.addr).map_err(|why| unreachable(&why))
+        self.network.peer_clients.to(self.target, &self.addr).map_err(|error| unreachable(&error.to_string()))
     }
 
     fn round_trip(&self) -> Duration {

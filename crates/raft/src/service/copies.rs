@@ -34,12 +34,15 @@ impl<L> PeerContext<L> {
     /// Returns the process of member `id` that answers at the member's address now.
     pub(super) async fn locate(&self, id: NodeId) -> Result<LocateReply, Error> {
         let peer_addr = self.address_of(id).ok_or(Error::MemberNotFound(id))?;
-        let mut member = self.peer_clients.to(id, &peer_addr).map_err(Error::NotReady)?;
+        let unreachable = || Error::NotReady(format!("it cannot reach member {id} at {peer_addr}"));
+
+        // The caller would take an `Error::Connection` for a failure of its own connection.
+        let mut member = self.peer_clients.to(id, &peer_addr).map_err(|_| unreachable())?;
         match member.identify(IdentifyRequest::default()).await {
             Ok(found) if found.cluster_id == member.link.envelope.cluster_id => {
                 Ok(LocateReply { peer_addr, process: found.process })
             }
-            _ => Err(Error::NotReady(format!("it cannot reach member {id} at {peer_addr}"))),
+            _ => Err(unreachable()),
         }
     }
 

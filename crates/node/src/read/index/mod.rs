@@ -110,7 +110,7 @@ impl Reads {
             debug!(%request_id, leader, ?proof, "asking the leader for a read index");
         }
 
-        let client = self.peer_clients.to(leader, &peer.peer_addr).map_err(Error::Protocol)?;
+        let client = self.peer_clients.to(leader, &peer.peer_addr).map_err(|_| Error::NoLeader)?;
         let request = ReadIndexRequest {
             by_lease: proof == Proof::Lease,
             voted_term: self.log.term_of_vote_for(leader).unwrap_or(0),
