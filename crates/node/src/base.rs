@@ -11,7 +11,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::{
     call::{Call, Origin, Patience},
-    lifecycle::Lifecycle,
+    lifecycle::{Failure, Lifecycle},
 };
 
 /// An idle member does all its periodic work at this interval, in one wake-up.
@@ -41,7 +41,7 @@ impl Base {
     /// Converts a read error. If the state is damaged, the member fails.
     pub fn unreadable(&self, error: ReadError) -> Error {
         if let ReadError::Broken(corruption) = &error {
-            self.lifecycle.fail(&corruption.to_string());
+            self.lifecycle.fail_with(Failure::of(corruption));
         }
         error.into()
     }

@@ -5,9 +5,10 @@
 //! the member fails with the task's name and the reason.
 
 use std::{
+    error::Error as StdError,
     fmt::Display,
     future::{Future, pending},
-    mem,
+    io, mem,
     panic::AssertUnwindSafe,
     sync::{Arc, OnceLock},
 };
@@ -15,6 +16,7 @@ use std::{
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use quorate_common::{end::End, env::pausable};
+use quorate_store::io_error_in;
 use quorate_telemetry::error;
 use quorate_types::{Error, error::panic_text};
 use tokio::sync::watch;
@@ -25,7 +27,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 pub struct Lifecycle {
     ready: watch::Sender<bool>,
     conditions: Arc<Mutex<Conditions>>,
-    failed: watch::Sender<Option<String>>,
+    failed: watch::Sender<Option<Failure>>,
     on_failure: Arc<OnceLock<OnFailure>>,
     end: Arc<End>,
     stop: CancellationToken,
@@ -33,6 +35,30 @@ pub struct Lifecycle {
 }
 
 type OnFailure = Box<dyn Fn(&str) + Send + Sync>;
+
+/// Why a member has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    pub reason: String,
+    /// The kind of the I/O error behind the failure. It selects the advice, for example to free up space.
+    pub io_kind: Option<io::ErrorKind>,
+}
+
+impl Failure {
+    pub fn of(error: &(dyn StdError + 'static)) -> Failure {
+        Failure { reason: error.to_string(), io_kind: io_error_in(error).map(io::Error::kind) }
+    }
+
+    /// Describes a failure that no I/O error has caused.
+    pub fn other(reason: impl Display) -> Failure {
+        Failure { reason: reason.to_string(), io_kind: None }
+    }
+
+    /// Names the part of the member that has failed.
+    pub fn within(self, part: &str) -> Failure {
+        Failure { reason: format!("{part}: {}", self.reason), ..self }
+    }
+}
 
 /// What a member's readiness depends on.
 #[derive(Default)]
@@ -90,16 +116,22 @@ impl Lifecycle {
     /// Sets a callback for the first failure. It runs before [`Lifecycle::failure`] resolves.
     pub fn on_failure(&self, react: impl Fn(&str) + Send + Sync + 'static) {
         let react = self.on_failure.get_or_init(|| Box::new(react));
-        if let Some(reason) = self.failed.borrow().as_deref() {
-            react(reason);
+        if let Some(failure) = &*self.failed.borrow() {
+            react(&failure.reason);
         }
     }
 
-    /// Records the first failure. Later failures and failures during shutdown are ignored.
+    /// Like [`Lifecycle::fail_with`], for a failure that no I/O error has caused.
     pub fn fail(&self, reason: &str) {
+        self.fail_with(Failure::other(reason));
+    }
+
+    /// Records the first failure. Later failures and failures during shutdown are ignored.
+    pub fn fail_with(&self, failure: Failure) {
         if self.stop.is_cancelled() {
             return;
         }
+        let reason = &*failure.reason;
         let is_first = self.failed.send_if_modified(|failed| {
             if failed.is_some() {
                 return false;
@@ -108,7 +140,7 @@ impl Lifecycle {
             if let Some(react) = self.on_failure.get() {
                 react(reason);
             }
-            *failed = Some(reason.to_owned());
+            *failed = Some(failure.clone());
             true
         });
         self.set_unready();
@@ -118,7 +150,7 @@ impl Lifecycle {
     }
 
     /// Resolves with the reason when the member fails.
-    pub fn failure(&self) -> impl Future<Output = String> + Send + 'static {
+    pub fn failure(&self) -> impl Future<Output = Failure> + Send + 'static {
         let mut failed = self.failed.subscribe();
         async move {
             let reason = failed.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
@@ -153,9 +185,9 @@ impl Lifecycle {
     }
 
     /// Takes a boxed task, so that tokio's machinery is compiled once for all of them.
-    fn spawn_until_stop(&self, name: &'static str, task: BoxFuture<'static, Option<String>>) {
+    fn spawn_until_stop(&self, name: &'static str, task: BoxFuture<'static, Option<Failure>>) {
         let stop = self.stop.clone();
-        self.spawn_last(name, async move {
+        self.supervise(name, async move {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => None,
@@ -171,12 +203,18 @@ impl Lifecycle {
         name: &'static str,
         task: impl Future<Output = Option<String>> + Send + 'static,
     ) {
+        self.supervise(name, task.map(|reason| reason.map(Failure::other)));
+    }
+
+    /// Runs a task, and fails the member if the task panics or returns a failure.
+    fn supervise(&self, name: &'static str, task: impl Future<Output = Option<Failure>> + Send + 'static) {
         let lifecycle = self.clone();
         self.tasks.spawn(pausable(async move {
             let ended = AssertUnwindSafe(task).catch_unwind().await;
-            let reason = ended.unwrap_or_else(|panic| Some(format!("panicked: {}", panic_text(&*panic))));
-            if let Some(reason) = reason {
-                lifecycle.fail(&format!("background task {name}: {reason}"));
+            let failure =
+                ended.unwrap_or_else(|panic| Some(Failure::other(panic_text(&*panic)).within("panicked")));
+            if let Some(failure) = failure {
+                lifecycle.fail_with(failure.within(&format!("background task {name}")));
             }
         }));
     }
@@ -219,7 +257,12 @@ impl Tasks {
     /// Adds a task that runs until the member stops. If the task exits earlier, the member fails, and the task's
     /// output is the reason.
     pub fn add(&mut self, name: &'static str, task: impl Future<Output: Display> + Send + 'static) {
-        let task = task.map(|reason| Some(reason.to_string())).boxed();
+        self.add_with_io(name, task.map(Failure::other));
+    }
+
+    /// Like [`Tasks::add`], for a task that an I/O error can end.
+    pub fn add_with_io(&mut self, name: &'static str, task: impl Future<Output = Failure> + Send + 'static) {
+        let task = task.map(Some).boxed();
         self.0.push(Box::new(move |lifecycle| lifecycle.spawn_until_stop(name, task)));
     }
 
@@ -263,13 +306,13 @@ mod tests {
         let panicking = Lifecycle::default();
         panicking.set_ready();
         panicking.spawn_finite("leases", async { panic!("no {}", "stderr") });
-        assert_eq!(panicking.failure().await, "background task leases: panicked: no stderr");
+        assert_eq!(panicking.failure().await.reason, "background task leases: panicked: no stderr");
         panicking.set_ready();
         assert!(!panicking.is_ready(), "a failure is final");
 
         let ending = Lifecycle::default();
         ending.spawn("flushes", async { "disk full" });
-        assert_eq!(ending.failure().await, "background task flushes: disk full");
+        assert_eq!(ending.failure().await.reason, "background task flushes: disk full");
     }
 
     #[tokio::test]

@@ -69,6 +69,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 #![allow(missing_docs, reason = "most items are public only for the other crates of a member")]
 
+mod cause;
 pub mod codec;
 pub mod confirmation;
 pub mod envelope;

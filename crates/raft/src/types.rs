@@ -16,6 +16,7 @@ use quorate_types::NodeId;
 use tokio::sync::oneshot;
 
 use super::{
+    cause::Cause,
     codec::{self, CodecError},
     membership_steps::Step,
     runtime::Runtime,
@@ -48,7 +49,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
         = impls::InlineBatch<T>
     where
         T: Send + 'static;
-    type ErrorSource = impls::BoxedErrorSource;
+    type ErrorSource = Cause;
 }
 
 pub type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;

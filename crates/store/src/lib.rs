@@ -10,6 +10,7 @@
 
 pub mod atomic_file;
 mod file_lock;
+mod io_error;
 pub mod log;
 mod newer_format;
 pub mod placeholders;
@@ -17,4 +18,4 @@ mod sled_lock;
 pub mod state;
 pub mod storage;
 
-pub use self::{file_lock::FileLock, newer_format::NewerFormat};
+pub use self::{file_lock::FileLock, io_error::io_error_in, newer_format::NewerFormat};

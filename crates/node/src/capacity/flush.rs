@@ -1,11 +1,11 @@
 //! Syncs the log and flushes the state periodically, outside the path of requests.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use quorate_common::env::blocking;
 
 use super::Capacity;
-use crate::ticker::Ticker;
+use crate::{lifecycle::Failure, ticker::Ticker};
 
 /// How often to sync the commit index.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,18 +26,18 @@ const FLUSH_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// lets it replay its log without contacting a quorum, unless writes were still in flight when it stopped.
 ///
 /// An idle member has nothing to write, so the sync only detects whether the log has already failed.
-pub async fn sync_log(capacity: Arc<Capacity>) -> io::Error {
+pub async fn sync_log(capacity: Arc<Capacity>) -> Failure {
     loop {
         capacity.base.tick(SYNC_INTERVAL).await;
         if let Err(error) = capacity.log.barrier().await {
-            return error;
+            return Failure::of(&error);
         }
     }
 }
 
 /// Flushes the engine's buffers to the operating system, outside the apply path. This bounds the
 /// memory that they use, and the part of the log that is replayed after a crash.
-pub async fn flush_state(capacity: Arc<Capacity>, mut ticker: Ticker) -> String {
+pub async fn flush_state(capacity: Arc<Capacity>, mut ticker: Ticker) -> Failure {
     let applied = || capacity.state.view().applied.map_or(0, |at| at.index);
     let (mut flushed_to, mut flushed_at) = (applied(), capacity.base.env.now());
     loop {
@@ -54,8 +54,8 @@ pub async fn flush_state(capacity: Arc<Capacity>, mut ticker: Ticker) -> String 
             Ok(Ok(())) => {
                 capacity.base.measures.state_flushes.record_time(capacity.base.env.now().since(flushed_at))
             }
-            Ok(Err(error)) => return error.to_string(),
-            Err(panic) => return panic.to_string(),
+            Ok(Err(error)) => return Failure::of(&error),
+            Err(panic) => return Failure::other(panic),
         }
     }
 }

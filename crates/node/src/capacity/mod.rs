@@ -74,13 +74,16 @@ impl Capacity {
             applied_bytes: handles.applied_bytes.clone(),
             removed_upto: 0.into(),
         });
-        tasks.add(
+        tasks.add_with_io(
             "compaction",
             removal::compact(capacity.clone(), handles.compactor.clone(), handles.ticker()),
         );
-        tasks.add("log sync", flush::sync_log(capacity.clone()));
-        tasks.add("state flush", flush::flush_state(capacity.clone(), handles.ticker()));
-        tasks.add("capacity", task::make_room(capacity.clone(), handles.compactor.clone(), defragmentations));
+        tasks.add_with_io("log sync", flush::sync_log(capacity.clone()));
+        tasks.add_with_io("state flush", flush::flush_state(capacity.clone(), handles.ticker()));
+        tasks.add_with_io(
+            "capacity",
+            task::make_room(capacity.clone(), handles.compactor.clone(), defragmentations),
+        );
         capacity
     }
 

@@ -11,7 +11,7 @@ use quorate_store::state::{Compactor, Step};
 use tokio::time::{Instant, sleep};
 
 use super::Capacity;
-use crate::ticker::Ticker;
+use crate::{lifecycle::Failure, ticker::Ticker};
 
 /// How often to check whether there is enough space to compact.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,7 +34,7 @@ const HOLD_MAX: Duration = Duration::from_secs(60);
 
 /// Incrementally removes data made obsolete by compaction. Pauses while the disk is
 /// full, because the engine rewrites the remaining data before it frees any space.
-pub async fn compact(capacity: Arc<Capacity>, compactor: Compactor, mut ticker: Ticker) -> String {
+pub async fn compact(capacity: Arc<Capacity>, compactor: Compactor, mut ticker: Ticker) -> Failure {
     let (mut bytes, mut held_since) = (COMPACTION_BYTES, None);
     loop {
         if capacity.space.check(Purpose::Reclaim).is_err() {
@@ -51,8 +51,8 @@ pub async fn compact(capacity: Arc<Capacity>, compactor: Compactor, mut ticker: 
         let (stepping, started) = (compactor.clone(), Instant::now());
         let step = match blocking(move || stepping.step(bytes)).await {
             Ok(Ok(step)) => step,
-            Ok(Err(error)) => return error.to_string(),
-            Err(panic) => return panic.to_string(),
+            Ok(Err(error)) => return Failure::of(&error),
+            Err(panic) => return Failure::other(panic),
         };
         match step {
             Step::Held if held_since.get_or_insert(started).elapsed() >= HOLD_MAX => {

@@ -10,6 +10,7 @@ use quorate_types::Error;
 use tokio::time::sleep;
 
 use super::Capacity;
+use crate::lifecycle::Failure;
 
 /// How often to check whether a requested snapshot is complete.
 pub const SNAPSHOT_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -48,12 +49,12 @@ impl Capacity {
         last_size: u64,
         log_bytes: u64,
         lacked_space: &mut bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let fits = self.space.check_snapshot(snapshot_size(last_size, log_bytes, self.state.size()));
         match (mem::replace(lacked_space, fits.is_err()), fits) {
             (_, Ok(())) => {
                 info!(log_bytes, last_size, "taking a snapshot");
-                return self.raft.trigger().snapshot().await.map_err(|fatal| fatal.to_string());
+                return self.raft.trigger().snapshot().await.map_err(|fatal| Failure::of(&fatal));
             }
             (false, Err(shortage)) => {
                 let why = shortage.on(self.base.config.id);

@@ -18,12 +18,13 @@ use super::{
     reclaim::{Reclaimer, Requests},
     snapshots::check_newest_snapshot,
 };
+use crate::lifecycle::Failure;
 
 /// An upper bound on the size of a value, as long as the state reports no slow reads.
 const SMALL_VALUE_BYTES: u64 = 32 << 10;
 
 /// Runs until the member stops. A compaction and a rewrite take long, so the measurements go on beside them.
-pub async fn make_room(capacity: Arc<Capacity>, compactor: Compactor, mut requests: Requests) -> String {
+pub async fn make_room(capacity: Arc<Capacity>, compactor: Compactor, mut requests: Requests) -> Failure {
     check_newest_snapshot(capacity.snapshots.clone()).await;
 
     let mut planner = capacity.planner();

@@ -8,17 +8,14 @@ use std::{
 };
 
 use quorate_config::blame_data_dir;
+use quorate_store::io_error_in;
 use quorate_types::LogId;
 
 use super::{contents::older_data, permissions, sandbox};
-use crate::start_error::{IoOrigin, StartCause, StartError, io_error_in};
-
-/// The system's messages that are recognized in a [`DataError::Reported`].
-const SYSTEM_MESSAGES: [(&str, ErrorKind); 3] = [
-    ("No space left on device", ErrorKind::StorageFull),
-    ("Disk quota exceeded", ErrorKind::QuotaExceeded),
-    ("Permission denied", ErrorKind::PermissionDenied),
-];
+use crate::{
+    lifecycle::Failure,
+    start_error::{IoOrigin, StartCause, StartError},
+};
 
 pub type BoxError = Box<dyn StdError + Send + Sync>;
 
@@ -52,9 +49,9 @@ pub enum DataError {
     /// The directory does not fit the settings, or must never be served again.
     #[error("{0}")]
     Unfit(String),
-    /// A failure that has passed through openraft or a panic, which keep only its text.
-    #[error("{0}")]
-    Reported(String),
+    /// Raft or a background task has failed, which need not be the fault of the data directory.
+    #[error("{}", .0.reason)]
+    Reported(Failure),
 }
 
 impl DataError {
@@ -86,7 +83,7 @@ impl DataError {
         };
         let is_about_dir = matches!(self, DataError::File { path, .. } if path == dir);
 
-        let text = match self.io_kind(dir) {
+        let text = match self.io_kind() {
             Some(ErrorKind::PermissionDenied) => {
                 let remedy = sandbox::advice(dir).unwrap_or_else(|| permissions::remedy(dir));
                 return blame("permission denied", &remedy);
@@ -126,12 +123,11 @@ impl DataError {
         }
     }
 
-    fn io_kind(&self, dir: &Path) -> Option<ErrorKind> {
-        let DataError::Reported(text) = self else { return io_error_in(self).map(io::Error::kind) };
-
-        // The user has chosen the directory's name, so it must not pass for a message of the system.
-        let text = text.replace(&*dir.to_string_lossy(), "");
-        SYSTEM_MESSAGES.iter().find(|(message, _)| text.contains(message)).map(|(_, kind)| *kind)
+    fn io_kind(&self) -> Option<ErrorKind> {
+        match self {
+            DataError::Reported(failure) => failure.io_kind,
+            _ => io_error_in(self).map(io::Error::kind),
+        }
     }
 }
 
@@ -166,12 +162,13 @@ mod tests {
     }
 
     #[test]
-    fn the_name_of_the_directory_does_not_decide_the_cause() {
-        let root = tempfile::tempdir().unwrap();
-        let dir = root.path().join("Permission denied");
-        let cause = |why| DataError::Reported(format!("{}/log: {why}", dir.display())).explain(&dir).cause();
+    fn the_text_of_a_failure_does_not_decide_the_cause() {
+        let dir = tempfile::tempdir().unwrap();
+        let explain =
+            |error: io::Error| DataError::Reported(Failure::of(&error).within("raft")).explain(dir.path());
 
-        assert_eq!(cause("Input/output error"), StartCause::Other);
-        assert_eq!(cause("Permission denied"), StartCause::DataDir);
+        let advice = "free up space";
+        assert!(!explain(io::Error::other("No space left on device")).to_string().contains(advice));
+        assert!(explain(io::Error::new(ErrorKind::StorageFull, "any text")).to_string().contains(advice));
     }
 }

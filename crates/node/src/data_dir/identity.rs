@@ -32,7 +32,10 @@ use super::{
     settings::is_founder,
     stores::{FreeSpace, Stores},
 };
-use crate::start_error::{StartCause, StartError};
+use crate::{
+    lifecycle::Failure,
+    start_error::{StartCause, StartError},
+};
 
 /// The newest format of the data directory that this version reads. All formats have the same layout. A higher number
 /// keeps out the versions that would overlook something.
@@ -356,9 +359,9 @@ impl DataDir {
         DataError::file(action, path, error).explain(&self.path)
     }
 
-    /// Explains a failure of which [only the text is left](DataError::Reported).
-    pub fn explain_report(&self, text: String) -> StartError {
-        DataError::Reported(text).explain(&self.path)
+    /// Explains a failure of Raft or of a background task.
+    pub fn explain_report(&self, failure: Failure) -> StartError {
+        DataError::Reported(failure).explain(&self.path)
     }
 
     /// Returns the free space on the directory's disk.

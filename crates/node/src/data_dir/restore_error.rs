@@ -5,10 +5,11 @@ use std::{io, path::PathBuf};
 
 use quorate_backup::StorageError;
 use quorate_common::env::is_machine_failure;
+use quorate_store::io_error_in;
 use quorate_types::{Error, NodeId, Revision};
 
 use super::error::BoxError;
-use crate::start_error::{StartError, io_error_in};
+use crate::start_error::StartError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {

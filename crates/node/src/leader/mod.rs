@@ -38,7 +38,7 @@ use crate::{
     base::Base,
     call::{Call, LeaderWait},
     handles::Handles,
-    lifecycle::Tasks,
+    lifecycle::{Failure, Tasks},
 };
 
 /// A member has caught up if it is at most this many log entries behind. The leader can send that many in a
@@ -87,7 +87,7 @@ impl LeaderTracker {
             restraint: Default::default(),
             quorum_waiters: Default::default(),
         });
-        tasks.add("raft", follow_raft(leadership.clone()));
+        tasks.add_with_io("raft", follow_raft(leadership.clone()));
         let vote_guard = campaign::end_vote_guard(leadership.clone(), handles.identity.clone(), vote_guard);
         tasks.add_finite("vote guard", vote_guard);
         leadership
@@ -170,7 +170,7 @@ impl LeadershipChanges {
 /// Announces the changes of the leader and the members. Returns the reason when Raft stops, as it does if its storage fails.
 ///
 /// Raft's own metrics also change with each message from a leader, so no other task waits for them.
-async fn follow_raft(leadership: Arc<LeaderTracker>) -> String {
+async fn follow_raft(leadership: Arc<LeaderTracker>) -> Failure {
     let (mut metrics, mut known, mut announced) = (leadership.raft.server_metrics(), None, None);
     loop {
         let now =
@@ -193,7 +193,7 @@ async fn follow_raft(leadership: Arc<LeaderTracker>) -> String {
             // Raft publishes the reason just after its state.
             let _ = leadership.raft.wait(None).metrics(|now| now.running_state.is_err(), "the reason").await;
             let running = leadership.raft.metrics().borrow_watched().running_state.clone();
-            return running.map_or_else(|fatal| fatal.to_string(), |()| "it stopped".to_owned());
+            return running.map_or_else(|fatal| Failure::of(&fatal), |()| Failure::other("it stopped"));
         }
     }
 }

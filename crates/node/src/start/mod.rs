@@ -59,7 +59,7 @@ use crate::{
     },
     handles::Handles,
     identity::{Activity, Founded, OwnIdentity, join, replica},
-    lifecycle::Lifecycle,
+    lifecycle::{Failure, Lifecycle},
     listeners,
     peer_port::{
         PeerPort,
@@ -291,7 +291,7 @@ impl Starting {
 
         let founded = tokio::select! {
             founded = self.own_identity.await_cluster(&self.env, is_restored, &link.activity) => founded,
-            reason = self.lifecycle.failure() => Err(Error::Stopped(reason).into()),
+            failure = self.lifecycle.failure() => Err(Error::Stopped(failure.reason).into()),
             () = link.abandoned.cancelled() => Err(Error::ShuttingDown.into()),
         };
 
@@ -423,7 +423,7 @@ impl Starting {
         let raft = Raft::new(self.config.id, Arc::new(settings), network, log, applier);
         reporting_panics(on_panic, raft)
             .await
-            .map_err(|fatal| self.dir.explain_report(format!("raft: {fatal}")))
+            .map_err(|fatal| self.dir.explain_report(Failure::of(&fatal).within("raft")))
     }
 
     async fn recover(&self, progress: &Progress) -> Result<RecoveredState, StartError> {
@@ -458,7 +458,9 @@ async fn initialize(
 ) -> Result<(), StartError> {
     match raft.initialize(members).await {
         Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => identity.record_initialized(),
-        Err(error) => Err(identity.dir().explain_report(format!("cannot initialize raft: {error}"))),
+        Err(error) => {
+            Err(identity.dir().explain_report(Failure::of(&error).within("cannot initialize raft")))
+        }
     }
 }
 

@@ -33,7 +33,7 @@ use super::{
     eviction::{Evictor, NO_CAPACITY},
     placeholders,
 };
-use crate::sled_lock;
+use crate::{io_error::io_error_in_panic, sled_lock};
 
 /// The size of sled's log segments. sled moves a page that is larger than a quarter of a segment to a
 /// separate file, which it rewrites on every change. A page holds up to 17 of the state's 4 KiB blocks.
@@ -277,11 +277,10 @@ fn is_from_sled(error: &io::Error) -> bool {
     error.raw_os_error().is_none() && matches!(error.kind(), Other | InvalidData | UnexpectedEof)
 }
 
-/// Converts a sled panic. sled unwraps some I/O errors, and the panic message then contains the error code.
+/// Converts a sled panic.
 fn panicked(what: &str, message: &str) -> EngineError {
-    let code = message.split_once("Os { code: ").and_then(|(_, rest)| rest.split(',').next()?.parse().ok());
-    match code {
-        Some(code) => super::failed(&format!("{what} the state"))(io::Error::from_raw_os_error(code)),
+    match io_error_in_panic(message) {
+        Some(error) => super::failed(&format!("{what} the state"))(error),
         None => EngineError::Damaged(format!("sled panicked while trying to {what} the state: {message}")),
     }
 }

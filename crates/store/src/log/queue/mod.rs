@@ -25,6 +25,7 @@ use super::{
     Backend, Completion, LogOp, LogState, QUEUE_BYTES_MAX, RaftLog, Record, Stopwatch, Vote, closed, damaged,
     view::{ReadPlan, View},
 };
+use crate::io_error::io_error_in_panic;
 
 /// A backend and the operations queued for it. In a simulation, the simulator decides when they reach the
 /// disk.
@@ -352,7 +353,9 @@ impl Inner {
 /// caller that writes must treat the error as fatal.
 fn catch_panic<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
-        Err(io::Error::other(format!("the log store panicked: {}", panic_text(&*panic))))
+        let text = panic_text(&*panic);
+        let kind = io_error_in_panic(text).map_or(io::ErrorKind::Other, |error| error.kind());
+        Err(io::Error::new(kind, format!("the log store panicked: {text}")))
     })
 }
 
