@@ -41,8 +41,8 @@ pub fn settings(config: &Config) -> Result<openraft::Config, Error> {
         purge_batch_size: PURGE_BATCH.min(config.log_entries_kept.max(1)),
         state_machine_channel_size: Some(UNAPPLIED_COMMITS_MAX),
         install_snapshot_timeout: 60_000,
-        // With this option, a leader that has lost its quorum would stop only its heartbeats. `Peers::count_silence`
-        // stops its appends too (hazard H13 in ADR 0002).
+        // This option silences a leader as soon as its lease has expired, which also happens to a healthy leader that is
+        // distant or was paused briefly. `Peers::count_silence` waits for more evidence (hazard H13 in ADR 0002).
         quorum_loss_probe_interval: None,
         ..Default::default()
     };

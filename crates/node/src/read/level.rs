@@ -120,7 +120,7 @@ impl Reads {
         }
         if mechanism == Mechanism::LeaderLease {
             // In the evidence, a wait of zero means that the member's own read lease served the read. This read had
-            // to obtain a read index, so report at least a microsecond.
+            // to obtain a read index, which a coarse or simulated clock may not show (ADR 0030).
             waited.quorum = waited.quorum.max(Duration::from_micros(1));
         }
 
