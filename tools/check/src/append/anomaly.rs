@@ -201,10 +201,11 @@ fn with_appends_joined(cycle: &[Edge]) -> Vec<Edge> {
 
 fn explain(lists: &Lists, from: u64, to: u64, edge: &Edge) -> String {
     let key = lists.keys.get(edge.key as usize).map_or("", |key| key.name);
+    let [from, to] = [from, to].map(|index| format!("operation {index}"));
     match edge.kind {
-        WW => format!("{from} appended to {key} before {to} did"),
-        WR => format!("{to} observed {from}'s append to {key}"),
-        RW => format!("{from} did not observe {to}'s append to {key}"),
+        WW => format!("{from} appended to list {key} before {to} did"),
+        WR => format!("{to} observed what {from} appended to list {key}"),
+        RW => format!("{from} did not observe what {to} appended to list {key}"),
         SESSION => format!("{from} preceded {to} in their session"),
         _ => format!("{from} ended before {to} began"),
     }

@@ -166,7 +166,7 @@ fn short_step(one: &Step) -> String {
 
     match one {
         Step::List(key, Some(list)) if list.len() > END => {
-            format!("read {key} → [… {}]", list[list.len() - END..].join(" "))
+            format!("read list {key} → [… {}]", list[list.len() - END..].join(" "))
         }
         _ => step(one),
     }
@@ -176,9 +176,9 @@ fn step(step: &Step) -> String {
     match step {
         Step::Read(key, None) | Step::List(key, None) => format!("read {key}"),
         Step::Read(key, Some(found)) => format!("read {key} → {}", maybe(found)),
-        Step::List(key, Some(list)) => format!("read {key} → [{}]", list.join(" ")),
+        Step::List(key, Some(list)) => format!("read list {key} → [{}]", list.join(" ")),
         Step::Write(key, value) => format!("{key} := {value}"),
-        Step::Append(key, element) => format!("{key} += {element}"),
+        Step::Append(key, element) => format!("append {element} to list {key}"),
     }
 }
 
