@@ -34,7 +34,8 @@ fn exit_codes_and_json_match_the_documentation() {
 #[test]
 fn the_text_output_shows_the_violation_and_its_operations() {
     let output = check("write-skew.edn", &[]).expect(1).stdout;
-    for part in ["VIOLATED", "write-skew", "did not observe 1's append to 1", "process 0", "assumed: "] {
+    let missed = "did not observe what operation 1 appended to list 1";
+    for part in ["VIOLATED", "write-skew", missed, "process 0", "assumed: "] {
         assert!(output.contains(part), "{part}: {output}");
     }
     let output = check("stale-read-good.jsonl", &[]).expect(0).stdout;
@@ -42,17 +43,26 @@ fn the_text_output_shows_the_violation_and_its_operations() {
 }
 
 #[test]
-fn a_pass_names_its_standard_its_chances_and_what_was_not_checked() {
-    // A tiny history gets no tables.
+fn a_pass_prints_its_verdict_and_what_was_not_checked_and_the_rest_needs_an_option() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let rows = "{:process 0 :type :invoke :f :write :value 1}\n{:process 0 :type :ok :f :write :value 1}\n\
                 {:process 1 :type :invoke :f :read :value nil}\n{:process 1 :type :ok :f :read :value 1}\n";
     fs::write(&file, rows.repeat(11)).expect("written");
-    let output = cli::run(&["check", file.path().to_str().expect("UTF-8")]).expect(0).stdout;
+    let file = file.path().to_str().expect("UTF-8");
+
+    let output = cli::run(&["check", file]).expect(0).stdout;
+    assert!(
+        output.starts_with("ok: no violations in 22 operations\nThe history is linearizable.\n"),
+        "{output}"
+    );
+    assert!(output.lines().skip(2).all(|line| line.starts_with("not checked: ")), "{output}");
+    assert!(output.contains("not checked: durability"), "{output}");
+
+    let output = cli::run(&["check", file, "--details"]).expect(0).stdout;
     for part in [
-        "The history is linearizable.",
-        "reads after another client's write",
+        "assumed: the store was empty",
         "not checked: durability",
+        "reads after another client's write",
         "Is the history well-formed",
     ] {
         assert!(output.contains(part), "{part}: {output}");
@@ -62,6 +72,34 @@ fn a_pass_names_its_standard_its_chances_and_what_was_not_checked() {
         (&chances["linearizability"]["count"], &chances["durability"]["count"]),
         (&1.into(), &0.into())
     );
+}
+
+#[test]
+fn a_pass_says_which_reads_it_took_on_trust() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let rows = r#"{"quorate_history":1}
+        {"index":1,"process":1,"call":1,"ret":2,"outcome":"ok","f":"write","key":"a","value":"1","revision":5}
+        {"index":2,"process":2,"call":3,"ret":4,"outcome":"ok","f":"read","key":"b","found":{"value":"2"},"revision":5}"#;
+    fs::write(&file, rows).expect("written");
+
+    let output = cli::run(&["check", file.path().to_str().expect("UTF-8")]).expect(0).stdout;
+    assert!(output.contains("so any value passes: \"b\"") && !output.contains("nanoseconds"), "{output}");
+}
+
+#[test]
+fn a_guarantee_has_one_status() {
+    // These transactions overlap, so none counts as a chance to fail.
+    let output = check("circular-information.edn", &["--details"]).expect(1).stdout;
+    let row = output.lines().find(|line| line.starts_with("Transactions are strictly serializable."));
+    assert!(row.is_some_and(|row| row.contains("violated")), "{output}");
+    assert!(!output.contains("not checked: transactions"), "{output}");
+
+    let output = check("circular-information-good.edn", &["--details"]).expect(0).stdout;
+    assert!(output.contains("not checked: transactions") && !output.contains("serializab"), "{output}");
+
+    // The former holder's write began before the lock had moved.
+    let output = check("stale-token-write-good.jsonl", &["--details"]).expect(0).stdout;
+    assert_eq!(output.matches("fencing").count(), 1, "{output}");
 }
 
 #[test]

@@ -97,7 +97,7 @@ fn stale_lease_reads_are_excused_when_clocks_exceed_the_configured_drift() {
     let again = cli::run(&["check", dir.path().join("run").to_str().expect("UTF-8")]).expect(0).stdout;
     let verdict = again.lines().next().expect("a verdict");
     assert!(verdict.starts_with("excused: ") && verdict.contains("runs at 0.2"), "{again}");
-    assert!(!again.contains("own promises") && !again.contains("Lease reads are current"), "{again}");
+    assert!(!again.contains("The history is linearizable"), "{again}");
 
     let history = history(dir.path());
     assert_eq!(history.finals.len(), 3, "a scripted run must not have read replicas");

@@ -18,13 +18,21 @@ pub fn assumptions(history: &History, findings: &Findings) -> Vec<String> {
     [vec![NANOSECONDS.to_owned()], apart_from_time(history, findings)].concat()
 }
 
+/// Returns those of the [`assumptions`] under which a part of the history passes without being checked.
+pub fn lenient_assumptions(history: &History) -> Vec<String> {
+    lenient(&Index::new(history))
+}
+
+fn lenient(index: &Index<'_>) -> Vec<String> {
+    [initial_values(index), foreign_keys(index), split_operations(index)].into_iter().flatten().collect()
+}
+
 pub(crate) fn apart_from_time(history: &History, findings: &Findings) -> Vec<String> {
     let index = Index::new(history);
     let broken = findings.excuses.broken.iter();
     let excuses =
         broken.map(|broken| format!("violations are excused while a fault breaks the condition {broken:?}"));
-    let others = [initial_values(&index), foreign_keys(&index), split_operations(&index)];
-    [start(&index)].into_iter().chain(others.into_iter().flatten()).chain(excuses).collect()
+    [start(&index)].into_iter().chain(lenient(&index)).chain(excuses).collect()
 }
 
 /// Makes the verdict unknown if violations are excused by a fault that may never have happened.

@@ -25,8 +25,8 @@
 //! time after its call, or never: a history is valid if any of these cases explains it. An
 //! inconclusive check never counts as a pass: a search that reaches its deadline or memory limit
 //! reports [`Verdict::Unknown`], and a history that proves nothing is [`Verdict::Void`].
-//! [`assumptions()`] lists what a verdict takes for granted, and [`Findings::coverage`] how many chances each
-//! guarantee had to fail.
+//! [`assumptions()`] lists what a verdict takes for granted. [`Findings::coverage`] has the status of each guarantee,
+//! and how many chances it had to fail.
 //!
 //! Transactions are judged by [`Options::standard`]. [`Findings::isolation`] names the strongest standard that they meet.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -60,10 +60,12 @@ mod words;
 
 use std::time::Instant;
 
+use quorate_types::Level;
+
 use self::index::Index;
 use self::options::Job;
 pub use self::{
-    assumptions::assumptions,
+    assumptions::{assumptions, lenient_assumptions},
     history::History,
     isolation::{Isolation, Standard},
     options::{Model, Options},
@@ -83,8 +85,15 @@ fn run(history: &History, job: &Job) -> Findings {
     let options = &job.options;
     let began = Instant::now();
     let index = Index::new(history);
-    let mut findings =
-        Findings { isolation: Isolation::new(&index, options.standard), ..Findings::default() };
+    let lease_reads = history
+        .operations
+        .iter()
+        .filter(|read| matches!(read.level, Some(Level::Lease | Level::LeaseOrIndex)));
+    let mut findings = Findings {
+        isolation: Isolation::new(&index, options.standard),
+        lease_reads: lease_reads.map(|read| read.index).collect(),
+        ..Findings::default()
+    };
 
     timed(&mut findings, wellformed::TIER, |findings| wellformed::check(&index, findings));
 

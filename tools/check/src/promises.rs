@@ -60,7 +60,7 @@ impl Promises<'_> {
             Some(fault) => {
                 counts.excused += 1;
                 counts.assumption.clone_from(&fault.breaks);
-                self.findings.excuses.accept(fault);
+                self.findings.excused(anomaly, None, fault);
             }
             None => self.findings.violated(Violation { tier: TIER, anomaly, level: None, why, operations }),
         }

@@ -5,13 +5,14 @@ use std::{
     time::Duration,
 };
 
+use quorate_types::Level;
 use serde::Serialize;
 
 use super::{
-    coverage::Coverage,
+    coverage::{Coverage, Guarantee, Status},
     gravity,
     headline::Excuses,
-    history::Nanos,
+    history::{Fault, Nanos},
     isolation::{Isolation, Ruling},
     servers::Servers,
 };
@@ -47,6 +48,8 @@ pub struct Findings {
     pub(crate) isolation: Isolation,
     pub(crate) excuses: Excuses,
     pub(crate) servers: Servers,
+    /// The indices of the reads at the levels that rely on a lease.
+    pub(crate) lease_reads: HashSet<u64>,
 }
 
 /// Maximum number of violations kept for each anomaly and level. The rest are only counted.
@@ -164,6 +167,11 @@ impl Findings {
         &self.coverage
     }
 
+    /// Returns the status of a guarantee.
+    pub fn status(&self, guarantee: Guarantee) -> Status {
+        self.coverage.status(guarantee, self.verdict())
+    }
+
     /// Returns the coverage, to add what a recorder knows beyond its history.
     pub fn coverage_mut(&mut self) -> &mut Coverage {
         &mut self.coverage
@@ -203,6 +211,8 @@ impl Findings {
     }
 
     fn add(&mut self, violation: Violation) {
+        self.blame(&violation);
+
         let tier = self.tier(violation.tier);
         tier.violations += 1;
         tier.verdict = Verdict::Violated;
@@ -213,6 +223,31 @@ impl Findings {
             let rank = |violation: &Violation| gravity::rank(violation, &self.isolation);
             let at = self.violations.partition_point(|other| rank(other) <= rank(&violation));
             self.violations.insert(at, violation);
+        }
+    }
+
+    /// Gives the guarantee that the violation breaks its status.
+    fn blame(&mut self, violation: &Violation) {
+        let is_of_transactions = self.isolation.weakest_violated(violation).is_some();
+        if is_of_transactions {
+            self.coverage.breach(Guarantee::of_transactions(self.isolation.standard()), Status::Violated);
+        }
+
+        // A search for an order does not state the level of the read that it could not place.
+        let has_lease_read = violation.operations.iter().any(|index| self.lease_reads.contains(index));
+        let level = violation.level.or(has_lease_read.then_some(Level::Lease.name()));
+        if (level.is_some() || !is_of_transactions)
+            && let Some(guarantee) = Guarantee::violated_by(violation.anomaly, level)
+        {
+            self.coverage.breach(guarantee, Status::Violated);
+        }
+    }
+
+    /// Records an anomaly that a faulty clock explains. It does not affect the verdict.
+    pub(crate) fn excused(&mut self, anomaly: &str, level: Option<&str>, fault: &Fault) {
+        self.excuses.accept(fault);
+        if let Some(guarantee) = Guarantee::violated_by(anomaly, level) {
+            self.coverage.breach(guarantee, Status::Excused);
         }
     }
 

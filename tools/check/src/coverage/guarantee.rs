@@ -28,7 +28,8 @@ pub enum Guarantee {
     Isolation(Standard),
     /// A write is applied at most once.
     AtMostOnce,
-    /// No acknowledged write is lost. It is listed only if reads may be stale, because linearizability implies it.
+    /// No acknowledged write is lost. Linearizability implies it, so it is listed only if reads may be stale, or if a
+    /// write was lost.
     Retention,
     /// Writes survive a killed member.
     Crashes,
@@ -73,6 +74,11 @@ pub enum Guarantee {
 }
 
 impl Guarantee {
+    /// Returns the guarantee that transactions meet this standard.
+    pub(crate) fn of_transactions(standard: Standard) -> Guarantee {
+        if standard.is_strict() { Guarantee::Transactions } else { Guarantee::Isolation(standard) }
+    }
+
     /// Returns the name in JSON, and in the list of what was not checked.
     pub fn name(self) -> &'static str {
         self.words().0

@@ -157,8 +157,7 @@ fn count_read(read: &Operation, writes: &Writes<'_>, coverage: &mut Coverage) {
 
 fn count_transaction(txn: &Operation, standard: Standard, writes: &Writes<'_>, coverage: &mut Coverage) {
     if matches!(&txn.action, Action::Txn { steps, .. } if steps.len() > 1) {
-        let guarantee =
-            if standard.is_strict() { Guarantee::Transactions } else { Guarantee::Isolation(standard) };
+        let guarantee = Guarantee::of_transactions(standard);
         coverage.add(guarantee, u64::from(txn.is_ok() && writes.follows_another_client(txn)));
     }
 }

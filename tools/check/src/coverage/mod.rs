@@ -1,23 +1,28 @@
-//! How many chances each guarantee had to fail.
+//! The status of each guarantee, and how many chances it had to fail. `check`, `torture` and the report all take a
+//! status from here.
 //!
 //! A check that finds nothing proves little unless the history could have shown a violation. A *chance* is a
 //! situation in which a faulty store or client would have been caught, such as a read after another client's write.
-//! A guarantee without a chance is *not checked*. That does not change the verdict.
+//! A guarantee without a chance or a violation is *not checked*. That does not change the verdict.
 
 mod guarantee;
 pub(crate) mod keys;
+mod status;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Serialize, Serializer};
 
-pub use self::guarantee::Guarantee;
+pub use self::{guarantee::Guarantee, status::Status};
+use crate::Verdict;
 
 /// The chances of each guarantee that concerns a history. A history without locks, for example, does not list the
 /// guarantees of locks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     chances: BTreeMap<Guarantee, u64>,
+    /// The guarantees that did not hold, each as [`Status::Violated`] or [`Status::Excused`].
+    breaches: BTreeMap<Guarantee, Status>,
     /// Why a guarantee has no chance, and what to do about that.
     explanations: BTreeMap<Guarantee, String>,
     omissions: Vec<String>,
@@ -34,6 +39,12 @@ impl Coverage {
         for guarantee in guarantees {
             self.add(*guarantee, 0);
         }
+    }
+
+    /// Records that a guarantee did not hold. A violation outweighs any number of excused ones.
+    pub(crate) fn breach(&mut self, guarantee: Guarantee, status: Status) {
+        let known = self.breaches.entry(guarantee).or_insert(status);
+        *known = status.max(*known);
     }
 
     /// Removes a guarantee and its chances, because it does not concern what was tested.
@@ -60,23 +71,47 @@ impl Coverage {
         self.omissions.push(what);
     }
 
-    /// Returns what [`Coverage::omit`] has named.
-    pub fn omissions(&self) -> &[String] {
-        &self.omissions
+    /// Returns the status of a guarantee in a check with this verdict.
+    pub fn status(&self, guarantee: Guarantee, verdict: Verdict) -> Status {
+        match self.breaches.get(&guarantee) {
+            Some(status) => *status,
+            None if self.count(guarantee) == 0 => Status::NotChecked,
+            None if verdict == Verdict::Ok => Status::Kept,
+            None => Status::Undecided,
+        }
     }
 
-    /// Returns the guarantees that had a chance to fail, each with the number of its chances.
+    fn count(&self, guarantee: Guarantee) -> u64 {
+        self.chances.get(&guarantee).copied().unwrap_or(0)
+    }
+
+    /// Returns whether the guarantee had a chance to fail, or has failed.
+    pub(crate) fn is_checked(&self, guarantee: Guarantee) -> bool {
+        self.count(guarantee) > 0 || self.breaches.contains_key(&guarantee)
+    }
+
+    /// Returns whether the guarantee concerns the history.
+    pub fn lists(&self, guarantee: Guarantee) -> bool {
+        self.chances.contains_key(&guarantee) || self.breaches.contains_key(&guarantee)
+    }
+
+    fn listed(&self) -> BTreeSet<Guarantee> {
+        self.chances.keys().chain(self.breaches.keys()).copied().collect()
+    }
+
+    /// Returns the guarantees that were checked, each with the number of its chances.
     pub fn checked(&self) -> impl Iterator<Item = (Guarantee, u64)> {
-        self.chances.iter().map(|(guarantee, count)| (*guarantee, *count)).filter(|(_, count)| *count > 0)
+        let checked = self.listed().into_iter().filter(|guarantee| self.is_checked(*guarantee));
+        checked.map(|guarantee| (guarantee, self.count(guarantee)))
     }
 
     fn unchecked(&self) -> impl Iterator<Item = Guarantee> {
-        self.chances.iter().filter(|(_, count)| **count == 0).map(|(guarantee, _)| *guarantee)
+        self.listed().into_iter().filter(|guarantee| !self.is_checked(*guarantee))
     }
 
     /// Says how many of the guarantees were checked.
     pub fn in_words(&self) -> String {
-        format!("{} of {} guarantees were checked", self.checked().count(), self.chances.len())
+        format!("{} of {} guarantees were checked", self.checked().count(), self.listed().len())
     }
 
     /// Returns one phrase for each thing that the verdict does not cover.

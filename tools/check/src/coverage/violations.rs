@@ -4,7 +4,10 @@
 //! A history cannot show the other guarantees. `quorate-lab` tests `old-revisions` and `waiter-order`, and
 //! `tests/it/process/torture_client` those of the user's client.
 
-use super::Guarantee::{self, *};
+use super::{
+    Guarantee::{self, *},
+    Status,
+};
 use crate::{
     Findings, Options, Verdict,
     format::{self, Format},
@@ -39,10 +42,17 @@ fn check(rows: &[&str], is_wrong: bool) -> Findings {
 fn can_fail(guarantee: Guarantee, anomaly: &str, rows: &[&str]) {
     let right = check(rows, false);
     assert_eq!(right.verdict(), Verdict::Ok, "{right:?}");
-    assert!(right.coverage().checked().any(|(checked, _)| checked == guarantee), "{:?}", right.coverage());
+    assert_eq!(right.status(guarantee), Status::Kept, "{:?}", right.coverage());
 
-    let wrong = check(rows, true).violations;
-    assert!(wrong.iter().any(|violation| violation.anomaly == anomaly), "{wrong:?}");
+    let wrong = check(rows, true);
+    assert!(wrong.violations.iter().any(|violation| violation.anomaly == anomaly), "{wrong:?}");
+
+    // The anomalies of these guarantees are counted against a more general one.
+    let is_special_case = matches!(
+        guarantee,
+        Freshness | Crashes | Durability | WatchCatchUp | WatchCompaction | WatchFuture | LeaseEnd
+    );
+    assert!(is_special_case || wrong.status(guarantee) == Status::Violated, "{wrong:?}");
 }
 
 const WRITE_1: &str = "1 'f':'write','key':'a','value':'1','revision':1";

@@ -14,7 +14,9 @@ use serde::{Serialize, Serializer, ser::SerializeStruct};
 
 pub use self::standard::Standard;
 use crate::{
-    Findings, Model, Verdict, append, assumptions, effect, gravity,
+    Findings, Model, Verdict, append, assumptions,
+    coverage::{Coverage, Guarantee},
+    effect, gravity,
     history::{Action, Operation},
     index::Index,
     levels, linear, servers,
@@ -98,16 +100,21 @@ impl Isolation {
         }
     }
 
-    /// Names the standard, the strongest one that was met, and the anomalies that were allowed. Returns `None` if the
-    /// standard concerns none of the operations.
-    pub fn in_words(&self) -> Option<String> {
+    /// Names the standard, the strongest one that was met, and the anomalies that were allowed. It names no
+    /// standard for transactions that `coverage` lists as not checked. Returns `None` if there is nothing to say.
+    pub fn in_words(&self, coverage: &Coverage) -> Option<String> {
         let of_sets =
             format!("Under {}, reads of sets may be stale, but no write may be lost.", self.standard);
         let names = Vec::from_iter(self.allowed.iter().map(|example| example.anomaly));
         let allowed = format!("Found, but allowed: {}.", names.join(", "));
 
+        // Transactions of a single step have no guarantee of their own, so only a weaker standard is worth naming.
+        let guarantee = Guarantee::of_transactions(self.standard);
+        let is_checked =
+            if coverage.lists(guarantee) { coverage.is_checked(guarantee) } else { self.is_relaxed() };
+
         let sentences = [
-            self.of_transactions(),
+            self.of_transactions().filter(|_| is_checked),
             self.has_lax_set.then_some(of_sets),
             (!names.is_empty()).then_some(allowed),
         ];
@@ -162,7 +169,7 @@ impl Isolation {
     }
 
     /// Returns the weakest standard that the violation rules out, if it rules out any.
-    fn weakest_violated(&self, violation: &Violation) -> Option<Standard> {
+    pub(crate) fn weakest_violated(&self, violation: &Violation) -> Option<Standard> {
         match violation.tier {
             append::TIER => Some(Standard::forbidding(violation.anomaly)),
             wellformed::TIER if violation.anomaly == "malformed" => None,

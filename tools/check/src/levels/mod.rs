@@ -114,7 +114,7 @@ impl<'a> Judge<'a, '_> {
         let relies_on_clocks = promised && promise::relies_on_clocks(operation, guarantee);
         let excuse = if relies_on_clocks { self.index.excusing_fault(operation) } else { None };
         if let Some(fault) = excuse {
-            self.findings.excuses.accept(fault);
+            self.findings.excused(anomaly.unwrap_or_default(), Some(level), fault);
             self.findings.excuses.reads.insert(operation.index);
         }
 

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     Findings, History, Verdict,
-    coverage::Coverage,
+    coverage::{Coverage, Guarantee, Status},
     headline::{Conclusion, Headline},
     history::{About, FinalState, Outcome},
     verdict::{GuaranteeCounts, Tier, Violation},
@@ -23,10 +23,10 @@ pub struct Page<'a> {
     about: &'a About,
     /// Says where the members come from that the run did not begin with as voters.
     other_members: Option<String>,
-    verdict: Verdict,
-    pub headline: Headline,
-    /// How many of the guarantees had a chance to fail.
-    checked: String,
+    pub verdict: Verdict,
+    headline: Headline,
+    /// How many of the guarantees were checked. Beside a violation, the number would only distract.
+    checked: Option<String>,
     /// The standard for transactions, and the strongest one that they meet.
     standard: Option<String>,
     /// Notes on the result.
@@ -84,10 +84,18 @@ struct LevelRow<'a> {
     /// Index into `Page::classes`, if the row describes a class of operations.
     class: Option<usize>,
     /// One cell for each entry in `Page::guarantees`.
-    cells: Vec<Option<&'a GuaranteeCounts>>,
+    cells: Vec<Option<Cell<'a>>>,
 }
 
-/// A guarantee provided by watches, leases or locks.
+#[derive(Debug, Serialize)]
+struct Cell<'a> {
+    #[serde(flatten)]
+    counts: &'a GuaranteeCounts,
+    /// The status of the guarantee that the cell measures, if there is one.
+    status: Option<Status>,
+}
+
+/// A property of watches, leases or locks that did not always hold.
 #[derive(Debug, Serialize)]
 struct PromiseRow<'a> {
     subject: &'a str,
@@ -137,8 +145,8 @@ impl<'a> Page<'a> {
             other_members: other_members(history),
             verdict: findings.verdict(),
             headline: Conclusion::new(history, findings).headline(),
-            checked: findings.coverage().in_words(),
-            standard: findings.isolation().in_words(),
+            checked: (findings.verdict() != Verdict::Violated).then(|| findings.coverage().in_words()),
+            standard: findings.isolation().in_words(findings.coverage()),
             remarks: remarks(history, findings),
             assumed,
             witness: findings.witness().map(|_| 0),
@@ -182,7 +190,10 @@ fn levels<'a>(history: &History, findings: &'a Findings, guarantees: &[&'static 
     let row = |name: &'static str| {
         let class = glossary::class_named(name);
         let counts = findings.guarantees.get(name);
-        let cells = guarantees.iter().map(|guarantee| counts.and_then(|counts| counts.get(guarantee)));
+        let cells = guarantees.iter().map(|property| {
+            let status = Guarantee::of_level(name, property).map(|guarantee| findings.status(guarantee));
+            Some(Cell { counts: counts?.get(property)?, status })
+        });
         LevelRow { name, meaning: class.map_or("", |class| CLASSES[class].1), class, cells: cells.collect() }
     };
     names.into_iter().map(row).collect()
@@ -190,6 +201,7 @@ fn levels<'a>(history: &History, findings: &'a Findings, guarantees: &[&'static 
 
 fn promises(findings: &Findings) -> Vec<PromiseRow<'_>> {
     let mut rows: Vec<(usize, PromiseRow<'_>)> = all_counts(findings)
+        .filter(|(.., counts)| counts.violations > 0)
         .filter_map(|(subject, name, counts)| {
             let (position, meaning) = glossary::promise(subject, name)?;
             Some((position, PromiseRow { subject, name, meaning, counts }))
@@ -199,7 +211,7 @@ fn promises(findings: &Findings) -> Vec<PromiseRow<'_>> {
     rows.into_iter().map(|(_, row)| row).collect()
 }
 
-/// Returns notes on the result: what else is inconclusive, differences between levels, and weaknesses of the run.
+/// Returns notes on the result: what else is inconclusive, the conditions of the servers, and weaknesses of the run.
 fn remarks(history: &History, findings: &Findings) -> Vec<String> {
     let mut remarks = Vec::new();
     for (name, tier) in &findings.tiers {
@@ -211,16 +223,6 @@ fn remarks(history: &History, findings: &Findings) -> Vec<String> {
     }
 
     remarks.extend(findings.servers().iter().map(|server| server.summary.clone()));
-
-    let not_promised = all_counts(findings).filter(|(.., counts)| !counts.promised);
-    let differences: u64 = not_promised.map(|(.., counts)| counts.violations).sum();
-    if differences > 0 {
-        let times = times(differences);
-        remarks.push(format!(
-            "Weak levels fell short of stronger guarantees {times}. They do not promise those guarantees, so \
-             these are not violations."
-        ));
-    }
 
     if history.faults.is_empty() {
         remarks.push(
@@ -255,14 +257,6 @@ fn other_members(history: &History) -> Option<String> {
 fn all_counts(findings: &Findings) -> impl Iterator<Item = (&'static str, &'static str, &GuaranteeCounts)> {
     let levels = findings.guarantees.iter();
     levels.flat_map(|(level, counts)| counts.iter().map(|(guarantee, counts)| (*level, *guarantee, counts)))
-}
-
-fn times(count: u64) -> String {
-    match count {
-        1 => "once".to_owned(),
-        2 => "twice".to_owned(),
-        _ => format!("{} times", grouped(count)),
-    }
 }
 
 /// Formats a number with commas as thousands separators.

@@ -38,7 +38,7 @@ pub const THEME: &str = include_str!("theme.css");
 const BODY: &str = include_str!("page.html");
 /// The place in [`BODY`] of the picture of latency against staleness.
 const PICTURE: &str = "<!-- picture -->";
-/// The place in [`BODY`] of the chances that each guarantee had to fail.
+/// The place in [`BODY`] of the status of each guarantee.
 const CHANCES: &str = "<!-- chances -->";
 const STYLE: &str = include_str!("style.css");
 const SCRIPTS: [&str; 5] = [
@@ -95,7 +95,7 @@ pub fn write(history: &History, findings: &Findings, out: &mut impl Write) -> io
 
 fn write_page(page: &data::Page<'_>, out: &mut impl Write) -> io::Result<()> {
     let body = BODY.replace(PICTURE, &tradeoff::figure(&page.comparison));
-    let body = body.replace(CHANCES, &chances::section(page.coverage, page.headline.label));
+    let body = body.replace(CHANCES, &chances::section(page.coverage, page.verdict));
     write!(out, "{HEAD}{THEME}{STYLE}</style>\n</head>\n{body}")?;
 
     out.write_all(b"<script type=\"application/json\" id=\"data\">")?;

@@ -7,6 +7,7 @@ use std::{fs, path::PathBuf};
 
 use quorate_check::{
     self as check, Findings, Options, Verdict,
+    coverage::Status,
     format::{self, Format},
 };
 
@@ -61,6 +62,19 @@ fn each_anomaly_is_detected_and_named_correctly() {
         assert!(found.contains(&anomaly), "{name}: {found:?}");
         assert_eq!(findings.verdict(), Verdict::Violated, "{name}");
         assert!(findings.violations.iter().all(|violation| !violation.why.is_empty()), "{name}");
+    }
+}
+
+#[test]
+fn each_anomaly_gives_a_guarantee_the_status_violated() {
+    for (name, _) in KNOWN {
+        let findings = check_file(name);
+        let checked = findings.coverage().checked();
+        let statuses = Vec::from_iter(checked.map(|(guarantee, _)| findings.status(guarantee)));
+        assert!(
+            statuses.contains(&Status::Violated) && !statuses.contains(&Status::Kept),
+            "{name}: {statuses:?}"
+        );
     }
 }
 

@@ -104,7 +104,9 @@ fn a_weaker_standard_allows_stale_reads_of_a_set_but_no_loss() {
     let passed = check(&format!("{add} {stale} {kept}"), Standard::ReadCommitted);
     let promises: Vec<_> = passed.coverage().checked().map(|(checked, _)| checked.promise()).collect();
     assert_eq!(promises, ["No acknowledged write is lost."]);
-    assert!(passed.isolation().in_words().unwrap().ends_with("Found, but allowed: stale-read."));
+    assert!(
+        passed.isolation().in_words(passed.coverage()).unwrap().ends_with("Found, but allowed: stale-read.")
+    );
 }
 
 #[test]

@@ -1,18 +1,29 @@
-//! Prints how many chances each guarantee had to fail.
+//! Prints the status of each guarantee that was checked, and how many chances it had to fail.
 
 use std::io::{self, Write};
 
-use quorate_check::coverage::{Coverage, Guarantee};
+use quorate_check::{
+    Verdict,
+    coverage::{Coverage, Guarantee},
+};
 use quorate_commands::output;
 
-/// Prints a table of the guarantees that had a chance, if there are any.
-pub fn print(coverage: &Coverage, out: &mut dyn Write) -> io::Result<()> {
+/// Prints the table and an empty line, unless no guarantee was checked.
+pub fn print(coverage: &Coverage, verdict: Verdict, out: &mut dyn Write) -> io::Result<()> {
     let row = |(guarantee, count): (Guarantee, u64)| {
-        vec![guarantee.promise().to_owned(), guarantee.chance().to_owned(), count.to_string()]
+        // A violation can occur in a situation that does not count as a chance.
+        let (chance, count) =
+            if count == 0 { ("-", "-".to_owned()) } else { (guarantee.chance(), count.to_string()) };
+        let status = coverage.status(guarantee, verdict).name();
+        vec![guarantee.promise().to_owned(), status.to_owned(), chance.to_owned(), count]
     };
     let rows: Vec<_> = coverage.checked().map(row).collect();
     if rows.is_empty() {
         return Ok(());
     }
-    writeln!(out, "{}", output::table(&["GUARANTEE", "CHANCES TO FAIL", "COUNT"], rows.into_iter()))
+    writeln!(
+        out,
+        "{}\n",
+        output::table(&["GUARANTEE", "STATUS", "CHANCES TO FAIL", "COUNT"], rows.into_iter())
+    )
 }

@@ -177,7 +177,7 @@ It runs one checker per tier:
   t2  each key is linearizable, judging by its values alone
   t3  transactions over lists show no isolation anomaly
   t4  watches, leases, locks and elections keep their guarantees
-It also counts violations per consistency level, and states what it assumed. An operation of \
+An operation of \
 unknown outcome may or may not have taken effect. The verdict is unknown if something could not be judged, for example because a \
 search reached --deadline or --memory, and void if the history proves nothing, for example because \
 no read succeeded.
@@ -187,13 +187,14 @@ Exit codes: 0 no violation, 1 violation found, 2 unknown or void, 3 the file is 
 
 Models (--model): kv register cas-register counter list-append set lock
 
-In the table VIOLATED/CHECKED, which a pipe gets, 0/500 means no violation in 500 checks. Parentheses mean that \
-the level does not promise this guarantee.
+A pass prints the verdict and what was not checked. --details adds the status of each guarantee, and \
+what each consistency level delivered.
 
 Examples:
   quorate check run7/history.jsonl
   quorate check run7/history.jsonl --report report.html
   quorate check store/latest/jepsen.log
+  quorate check run7/history.jsonl --details
   quorate check history.json.gz --initial 0 --initial x=5
   quorate check lists.edn --standard snapshot-isolation
   quorate check history.edn --model cas-register --deadline 5m -o json

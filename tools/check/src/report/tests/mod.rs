@@ -117,7 +117,7 @@ fn the_page_says_what_was_not_checked() {
     findings.coverage_mut().omit("the fault `true <x`".to_owned());
     let page = page(&History::default(), &findings);
     assert_eq!(data(&page)["checked"], "1 of 2 guarantees were checked");
-    for part in [">reads after another", ">1,200<", "<li>durability: no writes", "`true &lt;x`"] {
+    for part in [">kept<", "client's write: 1,200<", "<li>durability: no writes", "<code>true &lt;x</code>"] {
         assert!(page.contains(part), "{part}");
     }
 }
@@ -285,13 +285,15 @@ fn a_lock_is_held_until_its_release_or_the_end_of_its_lease() {
 }
 
 #[test]
-fn guarantees_of_leases_and_locks_have_their_own_section() {
+fn failures_of_leases_and_locks_have_their_own_section() {
     let mut findings = Findings::default();
     for (level, guarantee) in [("lease", "linearizable"), ("leases", "not-early"), ("locks", "fencing")] {
         let counts = findings.counts(level, guarantee);
         counts.promised = true;
         counts.checked = 3;
+        counts.violations = 1;
     }
+    findings.counts("locks", "token-order").checked = 3;
     let data = data(&page(&History::default(), &findings));
     let names = |list: &Value, field: &str| -> Vec<String> {
         list.as_array().unwrap().iter().map(|row| row[field].as_str().unwrap().to_owned()).collect()

@@ -20,6 +20,7 @@ use self::progress::{Counted, with_progress};
 pub(super) use self::standard::StandardArgs;
 use super::wrap;
 
+mod details;
 mod progress;
 mod standard;
 mod verdict;
@@ -51,6 +52,9 @@ pub struct CheckArgs {
     /// Memory limit for searches, such as 512MiB.
     #[arg(long, value_parser = byte_size::parse::<u64>, default_value = "2GiB", value_name = "SIZE")]
     pub memory: u64,
+    /// Also print all assumptions, the status of each guarantee, and the counts of each tier and level.
+    #[arg(long)]
+    details: bool,
     /// Write an HTML report.
     #[arg(long, value_name = "FILE")]
     pub report: Option<PathBuf>,
@@ -102,7 +106,7 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
 
     output::unless_closed(match global.output {
         OutputForm::Json => output::json(out, &verdict::VerdictObject::new(history, &findings, &assumed)),
-        _ => wrap::print(out, |out| verdict::print(history, &findings, &assumed, out)),
+        _ => wrap::print(out, |out| verdict::print(history, &findings, &assumed, args.details, out)),
     })?;
 
     Ok(match findings.verdict() {

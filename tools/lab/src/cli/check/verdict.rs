@@ -7,23 +7,20 @@ use std::{
 
 use quorate_check::{
     Findings, History, Isolation, Verdict,
-    coverage::Coverage,
+    coverage::{Coverage, Guarantee, Status},
     format::jsonl::operation_line,
     headline::{Conclusion, Headline, Label},
     history::Operation,
-    report::{in_words, tier_meaning},
+    lenient_assumptions,
+    report::in_words,
     servers::Server,
     verdict::{GuaranteeCounts, Tier, Violation},
 };
-use quorate_commands::output;
 use quorate_types::terminal::escape_line;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::cli::chances;
-
-/// A history with at most this many rows is easier to read than tables about it.
-const TINY_ROWS_MAX: usize = 20;
+use super::details;
 
 /// Output of `check`.
 #[derive(Debug, Serialize)]
@@ -85,14 +82,14 @@ fn operations<'a>(history: &'a History, violation: &Violation) -> Vec<&'a Operat
     violation.operations.iter().filter_map(|index| found.get(index).copied()).collect()
 }
 
-/// Prints the verdict with a witness and its assumptions. Tables of the checks follow, unless the history is tiny.
+/// Prints the verdict with a witness, and what it does not cover.
 pub(super) fn print(
     history: &History,
     findings: &Findings,
     assumed: &[String],
+    wants_details: bool,
     out: &mut dyn Write,
 ) -> io::Result<()> {
-    let count = history.operations.len();
     let Headline { label, text } = Conclusion::new(history, findings).headline();
     writeln!(out, "{}: {}", label.name(), escape_line(&text))?;
 
@@ -101,36 +98,43 @@ pub(super) fn print(
     } else if let Some(standard) = standard_met(history, findings).filter(|_| label == Label::Ok) {
         writeln!(out, "{standard}")?;
     }
-    print_isolation(findings.isolation(), out)?;
+    print_isolation(findings, out)?;
     for server in findings.servers() {
         writeln!(out, "{}", server.summary)?;
     }
 
-    writeln!(out)?;
+    // Any wrong assumption may cause a false violation, but only the lenient ones limit what a pass means.
+    let verdict = findings.verdict();
+    let is_brief_pass = verdict == Verdict::Ok && !wants_details;
+    let assumed = if is_brief_pass { &lenient_assumptions(history) } else { assumed };
     for assumption in assumed {
         writeln!(out, "assumed: {}", escape_line(assumption))?;
     }
-    if count + history.deliveries.len() > TINY_ROWS_MAX {
-        print_tables(findings, label, out)?;
-    } else {
-        print_notes(findings, out)?;
+    print_notes(findings, out)?;
+    if wants_details || matches!(verdict, Verdict::Ok | Verdict::Unknown) {
+        print_not_checked(findings, out)?;
+    }
+    if wants_details {
+        details::print(findings, out)?;
     }
 
     let others: Vec<&str> = findings.gravest().iter().skip(1).map(|violation| violation.anomaly).collect();
     if !others.is_empty() {
         let names = others.join(", ");
-        writeln!(out, "\nAlso found: {names}. For details use -o json or --report FILE.")?;
+        writeln!(out, "\nAlso found: {names}. To see those, use -o json or --report FILE.")?;
     }
     Ok(())
 }
 
 /// Prints the standard for transactions. Without transactions or sets, it says that a weaker standard had no effect.
-fn print_isolation(isolation: &Isolation, out: &mut dyn Write) -> io::Result<()> {
-    match isolation.in_words() {
-        Some(words) => writeln!(out, "{words}"),
-        None if isolation.standard().is_strict() => Ok(()),
-        None => writeln!(out, "--standard had no effect, because the history has no transactions or sets."),
+fn print_isolation(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
+    let isolation = findings.isolation();
+    if let Some(words) = isolation.in_words(findings.coverage()) {
+        writeln!(out, "{words}")?;
+    } else if !isolation.standard().is_strict() && !isolation.is_relaxed() {
+        writeln!(out, "--standard had no effect, because the history has no transactions or sets.")?;
     }
+    Ok(())
 }
 
 /// Prints what the tiers that had work remark, such as a field that was skipped.
@@ -140,51 +144,32 @@ fn print_notes(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
     for note in notes.filter(|note| Some(*note) != findings.inconclusive()) {
         writeln!(out, "note: {}", escape_line(note))?;
     }
-    findings.coverage().omissions().iter().try_for_each(|what| writeln!(out, "not checked: {what}"))
-}
-
-fn print_tables(findings: &Findings, label: Label, out: &mut dyn Write) -> io::Result<()> {
-    for what in findings.coverage().not_checked() {
-        writeln!(out, "not checked: {what}")?;
-    }
-    if label == Label::Ok && findings.coverage().checked().next().is_some() {
-        writeln!(out)?;
-        chances::print(findings.coverage(), out)?;
-    }
-
-    let tiers = findings.tiers.iter().map(|(name, tier)| {
-        let meaning = tier_meaning(name);
-        let note = tier.note.as_ref().map_or(meaning.to_owned(), |note| format!("{meaning} ({note})"));
-        let verdict = format!("{:?}", tier.verdict).to_lowercase();
-        vec![(*name).to_owned(), verdict, tier.checked.to_string(), tier.violations.to_string(), note]
-    });
-    writeln!(out, "\n{}", output::table(&["TIER", "VERDICT", "CHECKED", "VIOLATIONS", "NOTE"], tiers))?;
-    // On a small screen, these tables would push the verdict out of sight.
-    if output::is_terminal() && findings.guarantees.len() > 1 {
-        writeln!(out, "\nFor the counts of each guarantee, add `| less -S` or --report FILE.")?;
-    } else {
-        print_guarantees(findings, out)?;
-    }
     Ok(())
 }
 
-/// Names the standard that a history without violations has met, if its reads and writes were checked.
+fn print_not_checked(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
+    // The run that recorded this history may have checked the order of waiters, and its user needs to know why this
+    // command cannot.
+    let mut coverage = findings.coverage().clone();
+    if coverage.lists(Guarantee::WaiterOrder) {
+        let why = "a history does not show the queue, so only `quorate torture` checks it, during its run";
+        coverage.rule_out(Guarantee::WaiterOrder, why);
+    }
+    coverage.not_checked().iter().try_for_each(|what| writeln!(out, "not checked: {what}"))
+}
+
+/// Names the standard that a history without violations has met, if that was checked.
 fn standard_met(history: &History, findings: &Findings) -> Option<&'static str> {
-    let has_checked = |tier| findings.tiers.get(tier).is_some_and(|tier| tier.checked > 0);
     let is_weak = |read: &Operation| read.level.is_some_and(|level| !level.is_linearizable());
     let isolation = findings.isolation();
 
-    if !has_checked("t1") && !has_checked("t2") && !has_checked("t3") {
+    if findings.status(Guarantee::Linearizability) != Status::Kept {
         None
     } else if isolation.is_relaxed() || isolation.has_lax_set() {
         // The transactions and sets need not be linearizable, so the history as a whole may not be.
         None
     } else if history.operations.iter().any(is_weak) {
-        Some(
-            "The history is linearizable, apart from the reads at weaker levels. Those kept their own promises.",
-        )
-    } else if isolation.strongest().is_some() {
-        Some("The history is linearizable, and its transactions are strictly serializable.")
+        Some("The history is linearizable, apart from the reads at weaker levels.")
     } else {
         Some("The history is linearizable.")
     }
@@ -216,50 +201,4 @@ fn print_violation(
         writeln!(out, "The standard is linearizability.")?;
     }
     Ok(())
-}
-
-/// Prints, for each level and guarantee, the number of violations and the number of checks. Guarantees that
-/// the level does not provide are in parentheses.
-fn print_guarantees(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
-    // Watches, leases and locks have different guarantees from reads. Each set of guarantees gets
-    // its own table.
-    let mut groups: Vec<(BTreeSet<&str>, Vec<&str>)> = vec![];
-    for (level, guarantees) in &findings.guarantees {
-        let names: BTreeSet<&str> = guarantees.keys().copied().collect();
-        match groups.iter_mut().find(|(known, _)| !known.is_disjoint(&names)) {
-            Some((known, levels)) => {
-                known.extend(names);
-                levels.push(level);
-            }
-            None => groups.push((names, vec![level])),
-        }
-    }
-
-    for (names, levels) in groups {
-        let head: Vec<&str> = ["VIOLATED/CHECKED"].into_iter().chain(names.iter().copied()).collect();
-        let row = |level: &&str| {
-            let guarantees = findings.guarantees.get(level);
-            let cells = names.iter().map(|name| cell(guarantees.and_then(|counts| counts.get(name))));
-            [(*level).to_owned()].into_iter().chain(cells).collect()
-        };
-        writeln!(out, "\n{}", output::table(&head, levels.iter().map(row)))?;
-    }
-
-    if findings.guarantees.values().flat_map(|level| level.values()).any(|counts| !counts.promised) {
-        writeln!(out, "\nCounts in parentheses are allowed: the level does not promise that guarantee.")?;
-    }
-    Ok(())
-}
-
-fn cell(counts: Option<&GuaranteeCounts>) -> String {
-    match counts {
-        None => "-".to_owned(),
-        Some(GuaranteeCounts { promised: true, checked, violations, excused: 0, .. }) => {
-            format!("{violations}/{checked}")
-        }
-        Some(GuaranteeCounts { promised: true, checked, violations, excused, .. }) => {
-            format!("{violations}/{checked}, {excused} excused by a broken assumption")
-        }
-        Some(GuaranteeCounts { checked, violations, .. }) => format!("({violations}/{checked})"),
-    }
 }

@@ -15,10 +15,9 @@ use crate::{
 };
 
 pub(super) fn print(summary: &Summary, store: Store, has_logs: bool, out: &mut dyn Write) -> io::Result<()> {
-    // The rows vouch for their guarantees, so only a run without any violation has them.
-    if summary.conclusion.headline().label == Label::Ok {
-        chances::print(&summary.chances, out)?;
-        writeln!(out)?;
+    // In any other run, most guarantees are undecided.
+    if summary.verdict == Outcome::Ok {
+        chances::print(&summary.chances, summary.conclusion.verdict, out)?;
     }
     print_levels(summary, out)?;
     print_counts(summary, out)?;
@@ -47,7 +46,7 @@ fn print_verdict(summary: &Summary, out: &mut dyn Write) -> io::Result<()> {
         )?;
     }
 
-    if let Some(words) = summary.isolation.in_words().filter(|_| summary.verdict != Outcome::Void) {
+    if let Some(words) = summary.isolation.in_words(chances).filter(|_| summary.verdict != Outcome::Void) {
         writeln!(out, "{words}")?;
     }
 
