@@ -74,6 +74,8 @@ const swatch = (at) => el('i', { class: 'swatch', style: `background:var(--c${at
 
 // Turns a phrase, such as the explanation of a violation, into a sentence.
 const sentence = (text) => text.replace(/^[a-z]/, (first) => first.toUpperCase()).replace(/[^.]$/, '$&.');
+// Shows what is between two backticks as code.
+const withCode = (text) => text.split(/`([^`]*)`/).map((part, at) => (at % 2 ? el('code', {}, part) : part));
 const grouped = (number) => String(number).replace(/\B(?=(\d{3})+$)/g, ',');
 const plural = (count, one, many) => `${grouped(count)} ${count === 1 ? one : many}`;
 // Formats microseconds as seconds, with the precision that a window of this width needs.

@@ -59,12 +59,14 @@ function scrollTo(positions) {
   }
 }
 
-// Shows a case (a violation or a stale read) with the operations and the faults involved.
-function showCase({ title, why, operations, bad, meaning }) {
+// Explains a case (a violation or a stale read) with the operations and the faults involved. Returns the time span
+// that shows it.
+function explainCase({ title, why, operations, bad, meaning }) {
   const positions = positionsOf(operations);
   const from = Math.min(...positions.map((at) => OPS.call[at])), to = Math.max(...positions.map(opEnd));
   const read = positions.find((at) => OPS.class[at] < 8);
-  const during = faultsDuring(from, to, read === undefined ? 0 : OPS.node[read]);
+  const during = read === undefined ? faultsDuring(from, to, 0)
+    : faultsDuring(Math.min(from, stateSince(read)), to, OPS.node[read]);
 
   VIEW.marked = new Set(positions);
   $('case').replaceChildren(el('div', { class: `panel ${bad ? 'bad' : 'loose'}` },
@@ -72,12 +74,18 @@ function showCase({ title, why, operations, bad, meaning }) {
     meaning ? el('p', { class: 'quiet' }, meaning) : null,
     el('p', {}, sentence(why)),
     positions.length === 0 ? null : [faultNote(during), operationList(operations)]));
+
+  // The span includes the start of the member's own faults, which are the likely cause.
+  return [Math.min(from, ...(during.isOwn ? during.faults.map((fault) => fault.from) : [])), to];
+}
+// Explains a case, and moves the timeline to it.
+function showCase(one) {
+  const span = explainCase(one), positions = positionsOf(one.operations);
   if (positions.length === 0) return void reveal();
 
   select(positions[0]);
   scrollTo(positions);
-  // The window includes the start of the member's own faults, which are the likely cause.
-  showWindow(Math.min(from, ...(during.isOwn ? during.faults.map((fault) => fault.from) : [])), to);
+  showWindow(...span);
 }
 function clearCase() {
   VIEW.marked = new Set();
@@ -88,15 +96,12 @@ function showViolation(number) {
   const violation = DATA.violations[number];
   violationShown = number;
   const level = violation.level ? ` at level ${violation.level}` : '';
-  showCase({ ...violation, title: `${violation.anomaly}${level} (${violation.tier})`, bad: true });
+  const title = `${violation.anomaly}${level} (${violation.tier})`;
+  showCase({ ...explanation(violation, violation.anomaly), title, meaning: violation.meaning, bad: true });
 }
 function showOperation(at) {
   if (at === undefined) return;
-  // The explanation of another operation must not stay.
-  if (!VIEW.marked.has(at)) {
-    if (STALE_AT.has(at)) return void showStaleRead(at);
-    clearCase();
-  }
+  if (STALE_AT.has(at) && !VIEW.marked.has(at)) return void showStaleRead(at);
   select(at);
   scrollTo([at]);
   showWindow(OPS.call[at] - 30000, opEnd(at) + 30000);
@@ -134,8 +139,8 @@ function details(at) {
   return [
     ['operation', `#${OPS.index[at]} ${action(at)}`],
     ['outcome', OUTCOMES[OPS.outcome[at]] + (reason ? `: ${reason}` : '')],
-    ['violations', (VIOLATIONS.get(at) || []).map((number) => DATA.violations[number])
-      .map((violation) => `${violation.anomaly}: ${violation.why}`).join('; ')],
+    ['violations', [...new Set((VIOLATIONS.get(at) || []).map((number) => DATA.violations[number])
+      .map((one) => (staleReadOf(one, one.anomaly) === undefined ? `${one.anomaly}: ${one.why}` : one.anomaly)))].join('; ')],
     ['called', `${seconds(OPS.call[at], 1)}, took ${millis(OPS.took[at] / 1000)}`],
     ['level', OPS.class[at] < 8 ? level + (more[level] || '') : ''],
     ['served', served && served !== level ? served : ''],
@@ -157,6 +162,11 @@ const fields = (pairs) => el('dl', { class: 'fields' },
     el('dd', { class: name === 'violations' ? 'reason' : '' }, value)]));
 
 function select(at) {
+  // The explanation of another operation must not stay.
+  if (at !== null && !VIEW.marked.has(at)) {
+    if (STALE_AT.has(at)) explainCase(staleCase(at));
+    else clearCase();
+  }
   VIEW.selected = at;
   $('details').replaceChildren(...(at === null ? [] : [el('div', { class: 'panel' }, fields(details(at)))]));
   redraw();
@@ -405,7 +415,7 @@ function drawAll() {
 function hideUnmeasured() {
   $('final-states').hidden = DATA.finals.length === 0;
   if (DATA.guarantees.length > 0) return;
-  for (const id of ['latency', 'readers', 'staleness', DATA.promises.length > 0 ? 'matrix' : 'levels']) {
+  for (const id of ['latency', 'readers', 'staleness', 'levels']) {
     for (const part of document.querySelectorAll(`#${id}, a[href="#${id}"]`)) part.hidden = true;
   }
 }
@@ -413,12 +423,11 @@ function hideUnmeasured() {
 // On a phone, each row of a table is a card. Folds the tables that fill more than a screen, unless they show a violation.
 function foldLongTables() {
   if (!matchMedia('(max-width: 760px)').matches) return;
-  for (const id of ['costs', 'matrix', 'promises', 'availability', 'tiers', 'faults']) {
+  for (const id of ['costs', 'matrix', 'availability', 'tiers', 'faults']) {
     const part = $(id);
     if (part.offsetHeight <= innerHeight || part.querySelector('.cell.bad')) continue;
-    const rows = part.querySelectorAll('tbody tr, .promise').length;
-    const what = id === 'promises' ? 'other guarantees' : 'rows';
-    part.append(el('details', { class: 'fold' }, el('summary', {}, `Show ${rows} ${what}`), [...part.children]));
+    const rows = part.querySelectorAll('tbody tr').length;
+    part.append(el('details', { class: 'fold' }, el('summary', {}, `Show ${rows} rows`), [...part.children]));
   }
 }
 

@@ -48,17 +48,53 @@ function chart(level, points) {
 // Returns the position of the first write that a stale read missed, if the history has it.
 const missedWrite = (at) => POSITION.get(STALE.missed[STALE_AT.get(at)] - 1);
 
-// Shows a stale read together with the write that it missed.
-function showStaleRead(at) {
-  const stale = STALE_AT.get(at), write = missedWrite(at);
+// Returns the explanation of a stale read, and its operations: the read, and the write that it missed.
+function staleExplanation(at) {
+  const stale = STALE_AT.get(at), write = missedWrite(at), age = STALE.stale[stale];
   const missed = write === undefined ? 'a change' : `the write #${OPS.index[write]}`;
-  const more = STALE.revisions[stale] > 1 ? ` It missed ${grouped(STALE.revisions[stale])} changes in all.` : '';
-  showCase({
-    title: `${DATA.classes[OPS.class[at]].name}: a stale read`, bad: VIOLATIONS.has(at),
-    why: `The read #${OPS.index[at]} missed ${missed}, which clients knew of ${millis(STALE.stale[stale] / 1000)} ` +
-      `before the read was called.${more}`,
-    operations: write === undefined ? [OPS.index[at]] : [OPS.index[at], OPS.index[write]],
-  });
+  const parts = [`The read #${OPS.index[at]} missed ${missed}, which clients knew of ${millis(age / 1000)} ` +
+    'before the read was called.'];
+
+  // Each of the four times is rounded down to a microsecond.
+  const known = OPS.call[at] - age;
+  if (write !== undefined && (OPS.outcome[write] !== 0 || opEnd(write) > known + 2)) {
+    parts.push(`That time counts from ${seconds(known)}, when the answer to another request showed that the store ` +
+      "had reached the write's revision. The write itself had not been answered yet.");
+  }
+  if (STALE.revisions[stale] > 1) parts.push(`The read missed ${grouped(STALE.revisions[stale])} changes in all.`);
+
+  return { why: parts.join(' '), operations: [at, write].filter((one) => one !== undefined).map((one) => OPS.index[one]) };
+}
+
+// The anomalies and the columns of the table of levels that say only that a read was too old.
+const ABOUT_AGE = ['stale-read', 'stale-beyond-bound', 'linearizable', 'bounded', 'stated-bound'];
+
+// Returns the position of the stale read that a violation or a worst case consists of, given the name of its anomaly
+// or column. Returns undefined for any other case.
+function staleReadOf({ operations }, name) {
+  const stale = positionsOf(operations).filter((at) => STALE_AT.has(at));
+  return ABOUT_AGE.includes(name) && stale.length === 1 ? stale[0] : undefined;
+}
+
+// Returns the explanation of a violation or a worst case. Several checks may find the same stale read, and each words
+// it differently, so the page uses the read's own explanation.
+function explanation(one, name) {
+  const read = staleReadOf(one, name);
+  return read === undefined ? { why: one.why, operations: one.operations } : staleExplanation(read);
+}
+
+const staleCase = (at) =>
+  ({ title: `${DATA.classes[OPS.class[at]].name}: a stale read`, bad: VIOLATIONS.has(at), ...staleExplanation(at) });
+const showStaleRead = (at) => showCase(staleCase(at));
+
+// Returns the time at which an answer first had the revision that a read returned, or a later one. Any fault since
+// then may have held the read's member back, even if it ended before the read or the missed write began.
+function stateSince(read) {
+  let since = OPS.call[read];
+  for (let at = 0; at < OPS.count && OPS.revision[read] > 0; at++) {
+    if (OPS.revision[at] >= OPS.revision[read]) since = Math.min(since, opEnd(at));
+  }
+  return since;
 }
 
 // Returns the faults between `from` and `to`, and a label for them. If some hit this member, it returns only those.

@@ -16,9 +16,9 @@ function showVerdict() {
     DATA.other_members === null ? '' : el('p', { class: 'quiet small' }, DATA.other_members),
     el('div', { class: `verdict ${headline.label}` },
       el('p', {}, el('strong', {}, headlineText())),
-      el('p', {}, sentence(DATA.checked), ' ', scope()),
+      DATA.checked === null ? null : el('p', {}, sentence(DATA.checked)),
       DATA.standard === null ? null : el('p', { id: 'standard' }, DATA.standard),
-      DATA.remarks.length ? el('ul', {}, DATA.remarks.map((remark) => el('li', {}, sentence(remark)))) : null,
+      DATA.remarks.length ? el('ul', {}, DATA.remarks.map((remark) => el('li', {}, withCode(sentence(remark))))) : null,
       DATA.witness === null ? null : witness(DATA.violations[DATA.witness])));
   $('run').append(
     el('div', { class: 'facts' },
@@ -29,26 +29,15 @@ function showVerdict() {
 
 function headlineText() {
   const { label, text } = DATA.headline;
-  return sentence(label === 'ok' ? text : `${label}: ${text}`);
-}
-
-// Says in a sentence what was checked. The section "Guarantees" has the counts.
-function scope() {
-  const isTested = (counts) => counts && counts.promised && counts.checked > 0;
-  const levels = DATA.levels.filter((level) => level.class !== null && level.class < 8 && level.cells.some(isTested));
-  const reads = levels.reduce((sum, level) => sum + costOf(level).all_ok, 0);
-  const subjects = new Set(DATA.promises.filter((promise) => isTested(promise.counts)).map(({ subject }) => subject));
-  const others = new Intl.ListFormat('en-GB').format(subjects);
-  if (reads === 0) return others && `The history's ${others} were checked against their guarantees.`;
-  return `${plural(reads, 'read was', 'reads were')} checked against the promise of the consistency level ` +
-    `that the client asked for.${others && ` The ${others} were checked too.`}`;
+  return withCode(sentence(label === 'ok' ? text : `${label}: ${text}`));
 }
 
 function witness(violation) {
+  const { why, operations } = explanation(violation, violation.anomaly);
   return el('div', { class: 'witness' },
     el('strong', { class: 'reason' }, violation.anomaly),
     violation.level ? ` at level ${violation.level}. ` : '. ',
-    violation.meaning, el('p', {}, sentence(violation.why)), operationList(violation.operations),
+    violation.meaning, el('p', {}, sentence(why)), operationList(operations),
     el('p', {}, link('Show in the timeline', () => showViolation(DATA.witness))));
 }
 
@@ -71,13 +60,14 @@ function conditions(about) {
 }
 
 const CELLS = {
-  good: ['✓ kept', 'guaranteed'], bad: ['✗ violated', 'although guaranteed'],
+  good: ['✓ delivered', 'as guaranteed'], bad: ['✗ violated', 'although guaranteed'],
   excused: ['◇ excused', 'an assumption was broken'],
   loose: ['△ missed', 'not guaranteed'], free: ['○ delivered', 'but not guaranteed'],
 };
 function kind(counts) {
   if (!counts || counts.checked === 0) return 'none';
   if (!counts.promised) return counts.violations > 0 ? 'loose' : 'free';
+  if (counts.status === 'not checked') return 'none';
   if (counts.violations > counts.excused) return 'bad';
   return counts.excused > 0 ? 'excused' : 'good';
 }
@@ -86,12 +76,16 @@ function cell(level, guarantee, counts, element = 'td') {
   const what = kind(counts);
   const attributes = { class: `cell ${what}`, 'data-name': guarantee.name };
   if (what === 'none') {
-    return el(element, attributes, counts && counts.promised ? 'guaranteed, but not tested' : '–');
+    return el(element, attributes, counts && counts.promised ? 'not checked' : '–');
   }
   const counted = counts.violations > 0
     ? `${grouped(counts.violations)} of ${grouped(counts.checked)}`
-    : `${grouped(counts.checked)} tests`;
+    : plural(counts.checked, 'test', 'tests');
   const notes = [];
+  if (guarantee.name === 'linearizable' && level.class !== null) {
+    const stale = costOf(level).stale?.reads ?? 0;
+    if (stale < counts.violations) notes.push(`${stale ? grouped(stale) : 'none'} of them stale`);
+  }
   if (counts.excused > 0) {
     notes.push(`${what === 'bad' ? `${grouped(counts.excused)} more excused: ` : ''}${counts.assumption || ''}`);
   }
@@ -99,7 +93,7 @@ function cell(level, guarantee, counts, element = 'td') {
     notes.map((note) => el('div', {}, note)),
     counts.worst ? el('div', {}, link(worstText(counts.worst), () => showCase({
       title: `${level.name}: worst case of ${guarantee.name}`,
-      why: counts.worst.why, operations: counts.worst.operations, bad: what === 'bad',
+      ...explanation(counts.worst, guarantee.name), bad: what === 'bad',
     }))) : null);
 }
 
@@ -113,10 +107,6 @@ const levelHead = (level) => el('th', { scope: 'row' },
 
 function showMatrix() {
   const levels = DATA.levels.filter((level) => level.cells.some((cell) => cell));
-  if (DATA.guarantees.length === 0) {
-    $('matrix').append(el('p', { class: 'note' }, 'This history tests no read or write guarantees.'));
-    return;
-  }
   $('matrix-key').append(...Object.entries(CELLS).map(([what, [word, text]]) =>
     el('span', {}, el('b', { class: `cell ${what}` }, word), text)));
   $('matrix').append(el('div', { class: 'scroll' }, el('table', { class: 'matrix cards' },
@@ -133,7 +123,7 @@ function showPromises() {
   const card = ({ subject, name, meaning, counts }) => el('div', { class: 'promise' },
     el('b', {}, `${subject}: ${name}`), el('span', { class: 'quiet small' }, meaning),
     cell({ name: subject }, { name }, counts, 'div'));
-  $('promises').append(el('h3', {}, 'Guarantees of watches, leases and locks'),
+  $('promises').append(el('h3', {}, 'Failures of watches, leases and locks'),
     el('div', { class: 'promises' }, DATA.promises.map(card)));
 }
 
@@ -225,7 +215,7 @@ function showFindings() {
 
 function tierVerdict({ verdict, note, checked }) {
   const word = verdict === 'ok' && checked === 0 ? 'nothing to check' : verdict;
-  return note ? `${word}: ${note}` : word;
+  return withCode(note ? `${word}: ${note}` : word);
 }
 const same = (state) => DATA.finals.every((other) => other.hash === state.hash && other.revision === state.revision)
   ? 'identical on all members' : 'differs';
@@ -258,7 +248,8 @@ function anomalyItem([first, ...others]) {
 }
 
 function example(number) {
-  const { tier, why, operations } = DATA.violations[number];
+  const { tier, anomaly } = DATA.violations[number];
+  const { why, operations } = explanation(DATA.violations[number], anomaly);
   return el('div', { class: 'example' },
     el('p', {}, el('span', { class: 'tag' }, tier), ' ', sentence(why)), operationList(operations),
     operations.length === 0 ? null : el('p', {}, link('Show in the timeline', () => showViolation(number))));
