@@ -3,4 +3,4 @@
 
 need_quorate
 need_yardsticks
-run_python python3 scripts/bench/light/counts.py --quorate "$QUORATE_BIN" --yardsticks "$YARDSTICKS" --dir "$WORK" "$@"
+run_python python3 scripts/bench/counts.py --quorate "$QUORATE_BIN" --yardsticks "$YARDSTICKS" --dir "$WORK" "$@"

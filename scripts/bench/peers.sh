@@ -7,12 +7,7 @@ NATS_DIR=$PWD/target/bench/nats-$NATS_RELEASE
 ZOOKEEPER_DIR=$PWD/target/bench/zookeeper-$ZOOKEEPER_RELEASE
 PACKAGED_BIN=${PACKAGED_BIN:-${CARGO_TARGET_DIR:-target}/optimized/quorate}
 
-# The help needs none of the programs.
-if [[ " $* " =~ \ (-h|--help)\  ]]; then
-    run_python python3 scripts/bench/peers/compare.py --help
-    exit
-fi
-
+answer_help "$@"
 need_quorate
 need PACKAGED_BIN optimized
 for tool in go java mvn; do command -v $tool >/dev/null || fail "$tool is missing: install Go, Java and Maven"; done
@@ -25,11 +20,11 @@ fi
 
 if [ ! -d "$ZOOKEEPER_DIR" ]; then
     echo "downloading ZooKeeper $ZOOKEEPER_RELEASE to $ZOOKEEPER_DIR" >&2
-    mvn --quiet --batch-mode --file scripts/bench/peers/pom.xml dependency:copy-dependencies \
+    mvn --quiet --batch-mode --file scripts/bench/compare/pom.xml dependency:copy-dependencies \
         -Dzookeeper.version=$ZOOKEEPER_RELEASE -DoutputDirectory="$WORK/jars" >&2
     mv "$WORK/jars" "$ZOOKEEPER_DIR"
 fi
 
-CGO_ENABLED=0 go -C scripts/bench/peers/load build -trimpath -buildvcs=false -o "$WORK/load"
-run_python python3 scripts/bench/peers/compare.py --installed "$QUORATE_BIN" --packaged "$PACKAGED_BIN" --etcd "$ETCD_BIN" \
-    --nats "$NATS_DIR/nats-server" --zookeeper "$ZOOKEEPER_DIR" --load "$WORK/load" --dir "$WORK" "$@"
+build_with_etcd_client "$WORK/load" scripts/bench/load
+export PACKAGED_BIN NATS_DIR ZOOKEEPER_DIR
+compare "$@"

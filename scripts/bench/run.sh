@@ -4,6 +4,7 @@
 # To add one, create NAME.sh in this folder. Its opening comment is its help, and the first line of the help appears in
 # the list. This script sources the file in the root of the checkout, with the functions of lib/ and an empty directory
 # $WORK. On exit, it stops whatever those functions have started, and deletes the directory.
+# A comparison of stores, builds or clients is an entry in compare/table.py, and its NAME.sh only finds the programs.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
@@ -33,8 +34,8 @@ environment (relative paths start at the root of the checkout):
   QUORATE_BIN  default: release/quorate in CARGO_TARGET_DIR, or in target
   ETCD_BIN     default: etcd $ETCD_RELEASE, which the first run builds into target/bench; this needs Go
   ETCDCTL_BIN  default: etcdctl $ETCD_RELEASE, which is built in the same way
-  BASE_PORT    member i uses the ports BASE_PORT+i and BASE_PORT+100+i (default: free ports, which measure
-               always uses)
+  BASE_PORT    member i uses the ports BASE_PORT+i and BASE_PORT+100+i (default: free ports, which measure,
+               ZooKeeper and NATS always use)
 TEXT
 }
 

@@ -79,6 +79,16 @@ os.execvp(sys.argv[1], sys.argv[1:])' "$1" -B "${@:2}" &
     PYTHON_PID=
 }
 
+# compare OPTION…: runs the comparison in compare/table.py that has this benchmark's name.
+# shellcheck disable=SC2153 # run.sh sets NAME
+compare() {
+    export WORK ETCD_BIN YARDSTICKS
+    run_python python3 scripts/bench/compare/main.py "$NAME" "$@"
+}
+
+# answer_help OPTION…: prints the help of a comparison and exits, if an option asks for it. That needs no programs.
+answer_help() { if [[ " $* " =~ \ (-h|--help)\  ]]; then compare --help; exit; fi; }
+
 stop_python() {
     if [ -n "$PYTHON_PID" ] && kill -INT -- "-$PYTHON_PID" 2>/dev/null; then wait "$PYTHON_PID" || true; fi
 }

@@ -7,15 +7,14 @@ is that of the largest.
 import argparse
 import json
 import os
-import statistics
 import subprocess
-import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from rig import Cluster, default_environment, within
+from driver import compare, members
+from rig import Cluster, within
 
 Figures = Iterator[tuple[str, float]]
 MIB = 1 << 20
@@ -135,19 +134,16 @@ CASES: dict[str, Callable[[Cluster, argparse.Namespace], Figures]] = {
 }
 
 
-def measure(case: str, is_etcd: bool, options: argparse.Namespace) -> dict[str, float]:
-    if is_etcd and (case == "rust-fleet" or options.without_etcd):
-        return {}
+def measure(case: str, options: argparse.Namespace) -> dict[str, dict[str, float]]:
+    """Returns the medians of each store. Each case gets new clusters."""
+    sides = {"quorate": members(options.quorate, f"--log-store={options.log_store}")}
+    if case != "rust-fleet" and not options.without_etcd:
+        sides["etcd"] = members(options.etcd, f"--quota-backend-bytes={8 << 30}", is_etcd=True)
 
-    program = options.etcd if is_etcd else options.quorate
-    flags = [f"--quota-backend-bytes={8 << 30}" if is_etcd else f"--log-store={options.log_store}"]
-    folder = Path(tempfile.mkdtemp(dir=options.dir))
-    with Cluster(program, folder, is_etcd, flags=flags, env=default_environment()) as cluster:
-        return dict(CASES[case](cluster, options))
+    def run(_side: str, cluster: Cluster) -> Iterator[tuple[str, dict[str, float]]]:
+        yield case, dict(CASES[case](cluster, options))
 
-
-def medians(rounds: Sequence[dict[str, float]]) -> dict[str, float]:
-    return {name: statistics.median(figures[name] for figures in rounds) for name in rounds[0]}
+    return compare(sides, run, options.rounds, Path(options.dir))[case]
 
 
 def main() -> None:
@@ -164,9 +160,9 @@ def main() -> None:
 
     print("| case | figure | etcd | Quorate | ratio |\n|---|---|---|---|---|")
     for case in options.cases:
-        rounds = [(measure(case, True, options), measure(case, False, options)) for _ in range(options.rounds)]
-        etcd, quorate = (medians(figures) for figures in zip(*rounds, strict=True))
-        for name, ours in quorate.items():
+        medians = measure(case, options)
+        etcd = medians.get("etcd", {})
+        for name, ours in medians["quorate"].items():
             theirs = f"{etcd[name]:,.1f}" if name in etcd else ""
             ratio = f"{ours / etcd[name]:.2f}" if etcd.get(name) else ""
             print(f"| {case} | {name} | {theirs} | {ours:,.1f} | {ratio} |", flush=True)

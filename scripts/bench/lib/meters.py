@@ -1,13 +1,10 @@
-"""What the benchmarks of a light load share: embedded members, load, and the kernel's counters for a process."""
+"""What the benchmarks of a light load share: embedded members, and the kernel's counters for a process."""
 
-import json
 import signal
-import subprocess
 import sys
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from pathlib import Path
-from typing import Any
 
 import rig
 
@@ -30,17 +27,6 @@ class Hosts(rig.Cluster):
         if not rig.within(30, lambda: file.exists() and file.read_text().endswith("\n"), 0.002):
             sys.exit(f"error: member {member} does not report its counts")
         return [int(count) for count in file.read_text().split()]
-
-
-def bench(quorate: Path, cluster: rig.Cluster, seconds: float, words: Sequence[str]) -> dict[str, Any]:
-    """Calls etcd's API at the leader, and returns the report of `quorate bench`. By default there is one client."""
-    clients = [] if "--clients" in words else ["--clients", "1"]
-    command = [str(quorate), "bench", *words, *clients, "--etcd", cluster.endpoint(cluster.leader()), "--keys", "100"]
-    command += ["--duration", f"{seconds}s", "-o", "json", "--server-pids", ",".join(map(str, cluster.pids()))]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode:
-        sys.exit(f"error: quorate bench {' '.join(words)} has failed: {done.stdout}{done.stderr}")
-    return dict(json.loads(done.stdout))
 
 
 def cpu_seconds(pids: Iterable[int]) -> float:

@@ -3,16 +3,28 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
+	"sync"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+	"go.uber.org/zap"
 )
 
-type etcd struct{ client *clientv3.Client }
+type etcd struct {
+	client *clientv3.Client
+	// byRole returns a client of only the leader, and one of only a follower.
+	byRole func() (leader, follower *clientv3.Client)
+}
 
-func connectToEtcd(endpoint string) (connection, error) {
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
-	return etcd{client}, err
+func connectToEtcd(endpoints string) (connection, error) {
+	client, err := newEtcdClient(endpoints)
+	byRole := sync.OnceValues(func() (leader, follower *clientv3.Client) { return connectByRole(client) })
+	return etcd{client, byRole}, err
+}
+
+func newEtcdClient(endpoints string) (*clientv3.Client, error) {
+	return clientv3.New(clientv3.Config{Endpoints: strings.Split(endpoints, ","), Logger: zap.NewNop()})
 }
 
 func (e etcd) create(key string, value []byte) error {

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import rig
-from meters import SETTLE_SECONDS, Hosts, bench, wake_ups
+from meters import SETTLE_SECONDS, Hosts, wake_ups
 from tables import print_table, rounded
 
 BASELINE = Path("docs/bench-counts.json")
@@ -28,6 +28,18 @@ RATE = 100
 # Runs a load, and returns the number of its operations or seconds.
 Load = Callable[[], float]
 Counts = dict[str, float]
+
+
+def send_requests(quorate: Path, cluster: Hosts, workload: str) -> float:
+    """Calls etcd's API at the leader from one client, and returns the number of operations."""
+    command = [str(quorate), "bench", workload, "--etcd", cluster.endpoint(cluster.leader()), "-o", "json"]
+    command += ["--clients", "1", "--keys", "100", "--rate", str(RATE), "--warmup", "0s", "--duration", f"{SECONDS}s"]
+    command += ["--loaded"] * (workload == "get")
+
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode:
+        sys.exit(f"error: quorate bench {workload} has failed: {done.stdout}{done.stderr}")
+    return float(json.loads(done.stdout)["ops"])
 
 
 def own_work(cluster: Hosts, members: dict[str, int], load: Load) -> dict[str, Counts]:
@@ -86,8 +98,7 @@ def measure(
         return SECONDS
 
     def requests(workload: str) -> Load:
-        words = [workload, "--rate", str(RATE), "--warmup", "0s", *["--loaded"] * (workload == "get")]
-        return lambda: bench(options.quorate, cluster, SECONDS, words)["ops"]
+        return lambda: send_requests(options.quorate, cluster, workload)
 
     found: dict[str, Counts] = {}
     with cluster:

@@ -1,4 +1,4 @@
-// Command load measures etcd, ZooKeeper or NATS through that store's Go client.
+// Command load measures a store through the Go client of Quorate, etcd, ZooKeeper or NATS.
 //
 // It follows `quorate bench`, so that their figures can be compared. Each client starts an operation when its last one
 // has completed, and an operation counts if it starts after the warm-up and before the end. The options and the fields
@@ -9,10 +9,12 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"io"
 	"log"
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -35,18 +37,25 @@ type locker interface {
 	lockCycle(name string) (operation, error)
 }
 
+// A caller is a connection that has the further workloads of calls_module.go and calls_etcd.go.
+type caller interface {
+	// calls returns one client's operations by name. No other client or workload uses keys that start with own.
+	calls(own string) map[string]operation
+}
+
 type operation func() error
 
-var stores = map[string]func(endpoint string) (connection, error){
+var connectors = map[string]func(endpoints string) (connection, error){
+	"quorate":   connectToQuorate,
 	"etcd":      connectToEtcd,
 	"zookeeper": connectToZooKeeper,
 	"nats":      connectToNats,
 }
 
 var (
-	store       = flag.String("store", "", "etcd, zookeeper or nats")
-	endpoint    = flag.String("endpoint", "", "the member to call, as HOST:PORT")
-	workload    = flag.String("workload", "put", "put, get, local-get or lock; create writes the keys for them")
+	library     = flag.String("client", "", "quorate, etcd, zookeeper or nats")
+	endpoints   = flag.String("endpoints", "", "comma-separated members; only one for ZooKeeper and NATS")
+	workload    = flag.String("workload", "put", "put, get, local-get, lock, own-lock or a call; create and fill write their keys")
 	clients     = flag.Int("clients", 1, "concurrent operations")
 	connections = flag.Int("connections", 8, "connections that the clients share")
 	keyCount    = flag.Int("keys", 1000, "number of keys")
@@ -67,14 +76,17 @@ type report struct {
 func main() {
 	log.SetFlags(0)
 	flag.Parse()
-	connect, ok := stores[*store]
+	connect, ok := connectors[*library]
 	if !ok {
-		log.Fatalf("-store is %q: it must be etcd, zookeeper or nats", *store)
+		log.Fatalf("-client is %q: it must be quorate, etcd, zookeeper or nats", *library)
 	}
 
 	shared := make([]connection, min(*connections, *clients))
 	for i := range shared {
-		shared[i] = must(connect(*endpoint))
+		shared[i] = must(connect(*endpoints))
+		if closer, ok := shared[i].(io.Closer); ok {
+			defer closer.Close()
+		}
 	}
 
 	keys := make([]string, *keyCount)
@@ -82,6 +94,10 @@ func main() {
 		keys[i] = fmt.Sprintf("bench-%08d", i)
 	}
 
+	if *workload == "fill" {
+		fillStore(must(newEtcdClient(*endpoints)))
+		return
+	}
 	if *workload == "create" {
 		for _, key := range keys {
 			check(shared[0].create(key, randomValue()))
@@ -108,13 +124,23 @@ func prepare(through connection, client int, keys []string) (operation, error) {
 		return func() error { return checkValue(through.get(anyKey())) }, nil
 	case "local-get":
 		return func() error { return checkValue(through.localGet(anyKey())) }, nil
-	case "lock":
+	case "lock", "own-lock":
+		// The name is new, so that the holders of an earlier run cannot be in the way.
+		name := fmt.Sprint("lock-", os.Getpid())
+		if *workload == "own-lock" {
+			name += fmt.Sprint("-", client)
+		}
 		if locks, ok := through.(locker); ok {
-			// The name is new, so that the holders of an earlier run cannot be in the way.
-			return locks.lockCycle(fmt.Sprintf("lock-%d-%d", os.Getpid(), client))
+			return locks.lockCycle(name)
 		}
 	}
-	return nil, fmt.Errorf("%s has no workload %q", *store, *workload)
+
+	if calls, ok := through.(caller); ok {
+		if call, ok := calls.calls(fmt.Sprintf("%s/%d/", *workload, client))[*workload]; ok {
+			return call, nil
+		}
+	}
+	return nil, fmt.Errorf("%s has no workload %q", *library, *workload)
 }
 
 func measure(operations []operation) report {
@@ -127,11 +153,15 @@ func measure(operations []operation) report {
 		running.Go(func() { latencies[client] = repeat(operate, from, end) })
 	}
 
-	servers := strings.FieldsFunc(*serverPids, func(r rune) bool { return r == ',' })
+	var servers []int
+	for pid := range strings.FieldsFuncSeq(*serverPids, func(r rune) bool { return r == ',' }) {
+		servers = append(servers, must(strconv.Atoi(pid)))
+	}
+
 	time.Sleep(time.Until(from))
-	serverBefore, clientBefore := cpuTime(servers...), cpuTime("self")
+	serverBefore, clientBefore := cpuTime(servers...), cpuTime(os.Getpid())
 	time.Sleep(time.Until(end))
-	serverCPU, clientCPU := cpuTime(servers...)-serverBefore, cpuTime("self")-clientBefore
+	serverCPU, clientCPU := cpuTime(servers...)-serverBefore, cpuTime(os.Getpid())-clientBefore
 
 	// The operations in flight may be the slowest.
 	running.Wait()
@@ -187,4 +217,8 @@ func check(err error) {
 func must[T any](value T, err error) T {
 	check(err)
 	return value
+}
+
+func errorOf[T any](_ T, err error) error {
+	return err
 }

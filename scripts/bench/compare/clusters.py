@@ -1,9 +1,11 @@
-"""Clusters of ZooKeeper and NATS, which sync each write before they acknowledge it."""
+"""The clusters of ZooKeeper, NATS and the floor. All sync each write before they acknowledge it."""
 
 import contextlib
 import http.client
 import json
 import socket
+import subprocess
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -95,3 +97,18 @@ class Nats(ThreePorts):
         streams = [stream for account in status.get("account_details", []) for stream in account.get("stream_detail", [])]
         group = streams[0].get("cluster", {}) if streams else status.get("meta_cluster", {})
         return bool(group.get("leader") == f"member{member}")
+
+
+class Floor(rig.Cluster):
+    """Three processes that only send, write and sync. Each prints the address that it has chosen, and the last leads."""
+
+    def start(self, member: int, flags: Sequence[str] = (), env: Mapping[str, str] | None = None) -> None:
+        followers = self.endpoints[:-1] if member == self.ids[-1] else []
+        command = [str(self.program), "member", f"{self.folder}/data{member}", *followers]
+        process = self.members[member] = subprocess.Popen(command, stdout=subprocess.PIPE)
+
+        assert process.stdout
+        self.endpoints[member - 1] = process.stdout.readline().decode().strip()
+
+    def serves(self, member: int, timeout: float = 1) -> bool:
+        return True
