@@ -9,10 +9,11 @@ use std::{
 
 use futures::StreamExt;
 use quorate_backup::{Location, SaveError, Sink, save};
-use quorate_client::{BackupAnswer, BackupStream, env::blocking};
+use quorate_client::{BackupAnswer, BackupStream};
 use quorate_commands::{
     Context, Failure, OutputForm, evidence, output, progress::Progress, signals::Signals,
 };
+use quorate_common::env::blocking;
 use quorate_node::inspect_backup;
 use quorate_store::state::snapshot::backup::{self, BackupSummary};
 use quorate_types::{Consistency, Evidence};

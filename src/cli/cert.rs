@@ -12,8 +12,8 @@ use std::{
 
 use clap::{Args, Subcommand};
 use quorate_backup::private;
-use quorate_client::tls::{files, provider};
 use quorate_commands::Failure;
+use quorate_common::tls::{files, provider};
 use quorate_store::atomic_file;
 use quorate_types::input::Address;
 use rcgen::{

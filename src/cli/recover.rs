@@ -6,8 +6,8 @@ use std::{
     process::ExitCode,
 };
 
-use quorate_client::env::blocking;
 use quorate_commands::{Failure, OutputForm, note, output};
+use quorate_common::env::blocking;
 use quorate_node::Survivor;
 use quorate_types::Error;
 

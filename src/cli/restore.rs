@@ -7,11 +7,11 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use quorate_client::env::blocking;
 use quorate_commands::{
     Failure, OutputForm, note, output,
     times::{Selection, Timeline, TypedTime, utc},
 };
+use quorate_common::env::blocking;
 use quorate_node::{PreparedRestore, RESTORE_REVISION_GAP, RestorePoint, RestoredCluster};
 use quorate_store::state::snapshot::{ENDED_LEASE_TTL_MS, backup::VerifiedBackup};
 use quorate_types::input::unquote;

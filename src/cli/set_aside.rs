@@ -2,8 +2,8 @@
 
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
-use quorate_client::env::blocking;
 use quorate_commands::{Failure, OutputForm, note, output};
+use quorate_common::env::blocking;
 use quorate_node::set_aside;
 use serde_json::json;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures::{FutureExt, TryFutureExt, future::BoxFuture};
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_config::Config;
 use quorate_node::{PeerAccess, StartLink};
 use quorate_types::Error;

@@ -8,33 +8,29 @@ use quorate_watch::ProgressRequest;
 
 use crate::{Error, Node, Watch};
 
+#[doc(hidden)]
 impl Node {
     /// Makes this member's timers seem late. The simulator cannot starve a host of processor time.
-    #[doc(hidden)]
     pub fn simulate_starvation(&self, lateness: Duration) {
         self.inner.simulate_starvation(lateness)
     }
 
     /// How often this member has compacted history early, to make room.
-    #[doc(hidden)]
     pub fn early_compactions(&self) -> u64 {
         self.inner.measures().early_compactions.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     /// Starts an election, as if a quorum had granted a pre-vote. For the simulator's scenarios.
-    #[doc(hidden)]
     pub async fn campaign_without_pre_vote(&self) {
         self.inner.campaign_without_pre_vote().await
     }
 
     /// Reports this member's decisions about leases to the simulator.
-    #[doc(hidden)]
     pub fn observe_read_leases(&self, observer: Observer) {
         self.inner.observe_read_leases(observer)
     }
 
     /// Starts a watch whose updates have no headers.
-    #[doc(hidden)]
     pub fn open_watch(
         &self,
         watch: Watch,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::{Stream, StreamExt};
-use quorate_client::env::{BACKLOG, bind_any};
+use quorate_common::env::{BACKLOG, bind_any};
 use quorate_config::{Config, explain_listening};
 use quorate_platform::ListenGuard;
 use quorate_types::input::Address;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_client::env::{Env, blocking, is_machine_failure};
+use quorate_common::env::{Env, blocking, is_machine_failure};
 use quorate_config::{Config, MemberAddr};
 use quorate_node::{Disks, StartError};
 use quorate_types::Error;

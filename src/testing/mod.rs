@@ -27,7 +27,7 @@ use futures::{
 use parking_lot::Mutex;
 use quorate_client::{Client, ClientBuilder, Credentials, api::AuthApi};
 use quorate_config::Config;
-use quorate_types::{AuthChange, CallOptions, Error, MemberRole, NodeId, ROOT, Route};
+use quorate_types::{AuthChange, CallOptions, Error, ErrorClass, MemberRole, NodeId, ROOT, Route};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 

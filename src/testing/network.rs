@@ -13,7 +13,7 @@ use std::{
 
 use futures::{FutureExt, StreamExt, future::BoxFuture};
 use parking_lot::Mutex;
-use quorate_client::env::{BoxIo, Listener, Net, Tcp};
+use quorate_common::env::{BoxIo, Listener, Net, Tcp};
 use quorate_types::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::CancellationToken;

@@ -8,9 +8,9 @@ use libtest_mimic::{Failed, Trial};
 use quorate_client::{
     Client, ClientBuilder,
     api::LeaseApi,
-    env::random,
     recipes::{LockOptions, Recipes},
 };
+use quorate_common::env::random;
 use quorate_types::{CallOptions, Error, Grant, Route};
 use tokio::time::{Instant, sleep};
 

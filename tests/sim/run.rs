@@ -9,7 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use quorate_client::env;
+use quorate_common::env;
 use quorate_types::{error::panic_text, mutant};
 use turmoil::Sim;
 

@@ -19,7 +19,7 @@ use quorate_node::{Origin, TokenInUse, login::LoginOrigin};
 use quorate_store::state::Caller;
 use quorate_telemetry::trace;
 use quorate_transport::CallMemory;
-use quorate_types::{CallOptions, Error, Limit, phrases};
+use quorate_types::{CallOptions, Error, ErrorClass, Limit, phrases};
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout, timeout_at},

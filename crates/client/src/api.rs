@@ -4,14 +4,15 @@
 use std::future::Future;
 
 use bytes::Bytes;
+use quorate_common::env::Env;
 use quorate_types::{
     AuthChange, AuthStatus, CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Granted, KeptAlive,
     KeyValue, LeaseId, LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Role, Txn,
     TxnResult, User, Watch, WriteAnswer,
 };
 
+use crate::backend::Handle;
 pub use crate::streams::WatchStream;
-use crate::{backend::Handle, env::Env};
 
 /// The future returned by a call.
 pub trait AsyncResult<T>: Future<Output = Result<T, Error>> + Send {}

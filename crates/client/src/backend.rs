@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use quorate_common::env::{Env, Moment};
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Granted, KeptAlive, KeyValue, LeaseId,
     LeaseInfo, LeaseList, Limits, Put, Range, RangeAnswer, Revision, Revoked, Scan, Txn, TxnResult, Watch,
@@ -14,11 +15,8 @@ use quorate_types::{
 };
 use tokio::sync::Notify;
 
+use crate::streams::{ScanAnswer, WatchStream};
 pub use crate::{abandoned::Abandoned, holders::Holders, streams::started_watch, turns::Turns};
-use crate::{
-    env::{Env, Moment},
-    streams::{ScanAnswer, WatchStream},
-};
 
 /// The timeout of a call, unless the call or the store sets another.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,9 +2,8 @@
 
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
 
+use quorate_common::env::blocking;
 use quorate_types::{Error, Secret};
-
-use crate::env::blocking;
 
 /// A password or a token, for [`ClientBuilder::credentials`](crate::ClientBuilder::credentials). `Debug` hides
 /// both.
@@ -93,15 +92,17 @@ impl Credentials {
             reloaded.inspect_err(|error| tracing::warn!(%error, "cannot reload the credentials")).ok()?;
         (secret != self.secret).then_some(secret)
     }
+}
 
+// For the commands, which also log in to etcd.
+#[doc(hidden)]
+impl Credentials {
     /// The token, unless this is a password.
-    #[doc(hidden)]
     pub fn as_token(&self) -> Option<&Secret> {
         self.user.is_none().then_some(&self.secret)
     }
 
     /// The user and the password, unless this is a token.
-    #[doc(hidden)]
     pub fn as_password(&self) -> Option<(&str, &Secret)> {
         Some((self.user.as_deref()?, &self.secret))
     }

@@ -18,7 +18,6 @@ use tokio_util::{
 };
 
 /// The leases that a program keeps through one member.
-#[doc(hidden)]
 pub struct Holders {
     dismissed: Mutex<CancellationToken>,
     /// Why the member refuses all requests, while it does.

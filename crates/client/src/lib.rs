@@ -65,35 +65,55 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard};
+use quorate_common::{
+    env::{Env, Net, srv_name},
+    tls::TlsNet,
+};
 use tokio::{sync::Notify, time::Instant};
 
 pub use self::any_store::AnyStore;
 #[doc(inline)]
 pub use self::api::{AuthApi, KvApi, LeaseApi, WatchApi, WatchStream};
-#[doc(hidden)]
-pub use self::call::retry::unreachable;
-#[doc(hidden)]
-pub use self::call::{session, uploads};
 pub use self::credentials::Credentials;
 pub use self::mirror::{Mirror, Snapshot};
 #[cfg(feature = "serde")]
 pub use self::requests::typed;
 pub use self::requests::{GetAnswer, Store};
-#[doc(hidden)]
-pub use self::requests::{
-    cut_reads::txn_with_all_pairs,
-    ttl_put::{TtlPut, put_with_ttl},
-};
 pub use self::rpc::backup::{BackupAnswer, BackupStream};
 pub use self::streams::{ScanAnswer, ScanStream};
-#[doc(inline)]
-pub use self::tls::{TlsFiles, TlsPem};
+#[doc(hidden)]
+pub use self::{
+    call::{retry::unreachable, session, uploads},
+    requests::{
+        cut_reads::txn_with_all_pairs,
+        ttl_put::{TtlPut, put_with_ttl},
+    },
+};
 pub use bytes::Bytes;
 #[doc(inline)]
-pub use quorate_common::pb;
-#[doc(hidden)]
-pub use quorate_common::{env, log_limit, text_file, tls};
-pub use quorate_types::*;
+pub use quorate_common::tls::{TlsFiles, TlsPem};
+#[doc(inline)]
+pub use quorate_types::{
+    Access, Acquire, Alarm, AuthChange, AuthStatus, CallOptions, ClusterId, Compare, CompareTarget,
+    Consistency, Delete, DeleteResult, ElectionLeader, Error, Evidence, FIRST_REVISION, Grant, Granted,
+    Guard, Header, Held, IntoBytes, KeptAlive, KeyRange, KeyValue, LeaderHint, LeaseId, LeaseInfo, LeaseList,
+    LeaseOwner, LeaseSummary, Level, Limit, Limits, LockEntry, LockMode, LockProgress, LockState, Mechanism,
+    MemberChange, MemberRole, NewMember, NodeId, Op, OpResult, Operator, Permission, Put, ROOT, Range,
+    RangeAnswer, RangeResult, Refusal, Revision, Revoked, Role, Route, SESSION_RESPONSES_MAX, Scan, Secret,
+    SessionSeq, SortBy, StartCause, StartError, Txn, TxnResult, User, Waited, Watch, WatchEvent, WatchUpdate,
+    WorkError, WriteAnswer, WriteEvidence, bytes,
+};
+
+/// The errors of all calls.
+pub mod error {
+    pub use quorate_types::{Error, LeaderHint};
+}
+
+/// The protobuf types of the public API, generated from `proto/quorate/v1`. A later release can add fields to them.
+pub mod pb {
+    #[doc(inline)]
+    pub use quorate_common::pb::v1;
+}
 
 use self::{
     abandoned::Abandoned,
@@ -102,9 +122,7 @@ use self::{
         login::Tokens, outage::Outage, retry::RetryBudget, routing::ClusterView, session::Sessions,
         srv::SrvRecords, uploads::Uploads,
     },
-    env::{Env, Net, srv_name},
     rpc::renewals::Renewals,
-    tls::TlsNet,
     turns::Turns,
     watch::SharedStream,
 };
@@ -314,21 +332,6 @@ impl ClientBuilder {
         self
     }
 
-    /// Replaces the clock, network and randomness, for simulations. Default: [`Env::real`].
-    #[doc(hidden)]
-    pub fn env(mut self, env: Env) -> ClientBuilder {
-        self.env = env;
-        self
-    }
-
-    /// Tells the client that it can reach only the member at its one endpoint. The Python package uses this for the
-    /// workers that share a member.
-    #[doc(hidden)]
-    pub fn confined(mut self) -> ClientBuilder {
-        self.is_confined = true;
-        self
-    }
-
     /// Builds the client. It connects when it is first used.
     ///
     /// # Errors
@@ -336,7 +339,8 @@ impl ClientBuilder {
     /// the TLS files or the credentials cannot be used; `TooLarge` for more than 64 endpoints.
     pub fn build(self) -> Result<Client, Error> {
         let mut unique = Vec::new();
-        for endpoint in self.endpoints.iter().flat_map(|list| input::Address::split_list(list)) {
+        for endpoint in self.endpoints.iter().flat_map(|list| quorate_types::input::Address::split_list(list))
+        {
             let endpoint = connection::plain_address(endpoint, self.tls.is_some())?;
             if !unique.contains(&endpoint) {
                 unique.push(endpoint);
@@ -437,6 +441,23 @@ impl Client {
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client").field("endpoints", &self.endpoints()).finish_non_exhaustive()
+    }
+}
+
+// For the simulator and the Python package.
+#[doc(hidden)]
+impl ClientBuilder {
+    /// Replaces the clock, network and randomness, for simulations. Default: [`Env::real`].
+    pub fn env(mut self, env: Env) -> ClientBuilder {
+        self.env = env;
+        self
+    }
+
+    /// Tells the client that it can reach only the member at its one endpoint. The Python package uses this for the
+    /// workers that share a member.
+    pub fn confined(mut self) -> ClientBuilder {
+        self.is_confined = true;
+        self
     }
 }
 

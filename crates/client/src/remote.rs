@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
+use quorate_common::env::{Env, Moment};
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Granted, KeptAlive, KeyValue, LeaseId,
     LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Scan, Txn, TxnResult, Watch,
@@ -14,7 +15,6 @@ use tokio::{sync::Notify, time::Instant};
 use crate::{
     Client, ScanAnswer, WatchStream,
     backend::{Abandoned, Backend, Reply, Turns},
-    env::{Env, Moment},
 };
 
 impl Backend for Client {

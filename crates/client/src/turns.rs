@@ -16,7 +16,6 @@ use tokio::{
 
 /// A queue for each key that is being updated.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct Turns(Mutex<Queues>);
 
 #[derive(Default)]

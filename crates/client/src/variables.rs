@@ -2,9 +2,10 @@
 
 use std::{env, os::unix::ffi::OsStrExt, path, path::PathBuf};
 
+use quorate_common::text_file;
 use quorate_types::{Error, Secret, input::unquote};
 
-use crate::{ClientBuilder, Credentials, TlsFiles, text_file};
+use crate::{ClientBuilder, Credentials, TlsFiles};
 
 /// The members that `quorate cluster start` runs.
 const LOCAL_CLUSTER: &str = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403";

@@ -58,7 +58,7 @@ pub use self::{
     lock::{health::run_health_check, job::watchdog, since::times_of_entries},
     source::Source,
 };
-pub use quorate_client::text_file;
+pub use quorate_common::text_file;
 
 impl ClientCommand {
     /// Runs the command, prints its answer to `out`, and returns the exit code.

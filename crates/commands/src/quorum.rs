@@ -4,7 +4,7 @@ use std::{pin::pin, time::Duration};
 
 use futures::{Stream, StreamExt, stream};
 use quorate_client::Client;
-use quorate_types::{CallOptions, Error, KeyRange};
+use quorate_types::{CallOptions, Error, ErrorClass, KeyRange};
 use tokio::time::sleep;
 
 use crate::{Source, note};

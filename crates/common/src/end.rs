@@ -2,7 +2,7 @@
 //! locks both watch this one record.
 
 use futures::FutureExt;
-use quorate_types::Error;
+use quorate_types::{Error, ErrorClass};
 use tokio::sync::SetOnce;
 use tokio_util::{future::FutureExt as _, sync::CancellationToken};
 

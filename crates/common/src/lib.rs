@@ -7,16 +7,11 @@
 //! - [`pb`]: the protobuf types of the native API, and their conversions.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-#[doc(hidden)]
 pub mod end;
 pub mod env;
-#[doc(hidden)]
 pub mod log_limit;
-#[doc(hidden)]
 pub mod paths;
 pub mod pb;
-#[doc(hidden)]
 pub mod task;
-#[doc(hidden)]
 pub mod text_file;
 pub mod tls;

@@ -28,6 +28,7 @@ pub(crate) fn parse_listener(text: &str) -> Result<Address, String> {
     })
 }
 
+#[doc(hidden)]
 impl Config {
     /// Checks the form and the scheme of each address.
     pub(crate) fn check_addresses(&self) -> Result<(), String> {
@@ -40,7 +41,6 @@ impl Config {
     }
 
     /// Fails if the scheme of an address contradicts the TLS settings of its port.
-    #[doc(hidden)]
     pub fn check_scheme(&self, address: &Address, port: Port) -> Result<(), String> {
         match port {
             Port::Peer => {
@@ -74,7 +74,6 @@ impl Config {
     }
 
     /// Rewrites each address as `host:port`, the form that is stored and compared, and sorts `peers`.
-    #[doc(hidden)]
     pub fn with_plain_addresses(mut self) -> Config {
         let join = self.join.iter().flat_map(|list| Address::split_list(list));
         self.join = join.map(Address::tidy).collect();

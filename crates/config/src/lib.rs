@@ -18,6 +18,7 @@
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod addresses;
+mod derived;
 mod discovery;
 pub mod machine;
 mod paths;
@@ -32,7 +33,6 @@ use std::{
 };
 
 use quorate_backup::Location;
-use quorate_common::tls::TlsFiles;
 use quorate_store::log;
 use quorate_telemetry::trace;
 use quorate_types::{
@@ -487,21 +487,6 @@ impl Config {
         Ok(())
     }
 
-    /// Returns the TLS files for the client port, or `None` if TLS is disabled.
-    #[doc(hidden)]
-    pub fn client_tls(&self) -> Option<TlsFiles> {
-        let [ca, cert, key] = [&self.tls_client_ca, &self.tls_cert, &self.tls_key].map(PathBuf::clone);
-        TlsFiles { ca, cert, key }.if_any()
-    }
-
-    /// Returns the TLS files for the peer port, or `None` if TLS is disabled.
-    #[doc(hidden)]
-    pub fn peer_tls(&self) -> Option<TlsFiles> {
-        let [ca, cert, key] =
-            [&self.peer_tls_ca, &self.peer_tls_cert, &self.peer_tls_key].map(PathBuf::clone);
-        TlsFiles { ca, cert, key }.if_any()
-    }
-
     fn check_audit(&self) -> Result<(), String> {
         if self.audit_writes && self.audit_log.as_os_str().is_empty() {
             return Err("audit_writes has no effect without audit_log: set that too".into());
@@ -558,26 +543,6 @@ impl Config {
             "" => Ok(()),
             endpoint => trace::collector(endpoint).map(drop).map_err(|why| format!("otlp_endpoint: {why}")),
         }
-    }
-
-    /// Returns how much history is kept when room runs out, or `None` if none of it is discarded early.
-    #[doc(hidden)]
-    pub fn history_kept_under_pressure(&self) -> Option<Duration> {
-        let kept = self.history_kept_min.or((self.history_kept == HISTORY_KEPT).then_some(HISTORY_KEPT_MIN));
-        kept.filter(|kept| *kept < self.history_kept || self.history_kept.is_zero())
-    }
-
-    /// Whether `history_kept` and `history_kept_min` both have their defaults.
-    #[doc(hidden)]
-    pub fn has_default_history(&self) -> bool {
-        self.history_kept == HISTORY_KEPT && self.history_kept_under_pressure() == Some(HISTORY_KEPT_MIN)
-    }
-
-    /// Returns where periodic backups are stored, or `None` if they are disabled.
-    #[doc(hidden)]
-    pub fn backup_location(&self) -> Option<Location> {
-        // `validate` reports an invalid location.
-        Some(&self.backup_to).filter(|to| !to.is_empty()).and_then(|to| Location::parse(to).ok())
     }
 
     /// Checks lower bounds. Below them, a timer would fire constantly, or the engine's cache would thrash.

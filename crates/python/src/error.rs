@@ -4,6 +4,7 @@ use std::fmt;
 
 use pyo3::prelude::*;
 use quorate::{Error, ServerError, StartCause, StartError};
+use quorate_types::ErrorClass;
 
 /// Why a call has failed. Only Python's threads may turn it into a `PyErr`, because that takes the GIL.
 #[derive(Clone)]

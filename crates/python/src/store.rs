@@ -17,7 +17,8 @@ use quorate::{
     recipes::{LockOptions, Recipes, election, leave},
     requests::PutRequest,
 };
-use quorate_client::{api::Api, backend::Handle, text_file};
+use quorate_client::{api::Api, backend::Handle};
+use quorate_common::text_file;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

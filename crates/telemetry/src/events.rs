@@ -4,12 +4,10 @@
 //! path, `quorate_raft::…`, which that filter does not match. The member's crates therefore use these macros, and do
 //! not depend on `tracing`.
 
-#[doc(hidden)]
 pub use tracing;
 pub use tracing::field::display;
 
 /// Turns the module path `quorate_NAME…` into `quorate::NAME…`. `BYTES` is the length of the result.
-#[doc(hidden)]
 pub const fn target_of<const BYTES: usize>(module: &str) -> [u8; BYTES] {
     let mut target = [0; BYTES];
     let (prefix, rest) = target.split_at_mut("quorate::".len());
@@ -19,7 +17,6 @@ pub const fn target_of<const BYTES: usize>(module: &str) -> [u8; BYTES] {
 }
 
 /// The target of the calling module's events.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! target {
     () => {{

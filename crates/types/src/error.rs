@@ -303,12 +303,6 @@ impl Error {
         matches!(self, Error::Deadline { waiting_for, .. } if waiting_for == phrases::THE_LOCK)
     }
 
-    /// Whether the error has the reason `INVALID` on the wire.
-    #[doc(hidden)]
-    pub fn is_invalid(&self) -> bool {
-        matches!(self, Error::Invalid(_) | Error::Refused { .. } | Error::Start(_) | Error::Decode { .. })
-    }
-
     /// Whether the failed write may have been applied, or may still be.
     pub fn maybe_committed(&self) -> bool {
         match self {
@@ -377,14 +371,12 @@ fn excess(what: &str, limit: u64, actual: u64) -> String {
 const PRINTABLE_BYTES_MAX: usize = 64;
 
 /// Formats a key for an error message: quoted, escaped, and truncated to 64 bytes.
-#[doc(hidden)]
 pub fn printable(key: &[u8]) -> String {
     let ellipsis = if key.len() > PRINTABLE_BYTES_MAX { "…" } else { "" };
     format!("\"{}{ellipsis}\"", key[..key.len().min(PRINTABLE_BYTES_MAX)].escape_ascii())
 }
 
 /// The message of a caught panic, or "no message" if its payload is not text.
-#[doc(hidden)]
 pub fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or(panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")

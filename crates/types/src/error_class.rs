@@ -78,13 +78,43 @@ impl Error {
             Class::Early | Class::Unqualified | Class::Unavailable | Class::Overloaded | Class::Stopping
         )
     }
+}
 
+/// The workspace's own questions about an error. Users have [`Error::retryable`] and [`Error::maybe_committed`].
+pub trait ErrorClass {
     /// The field `retryable` of an error in gRPC or JSON. Its reader has tried only one member, so the field also
     /// covers a timeout without effect, and a member that was removed.
     ///
     /// A wait for a lock that has timed out is not retryable. A loop that follows the field would otherwise wait forever.
-    #[doc(hidden)]
-    pub fn is_retryable_on_wire(&self) -> bool {
+    fn is_retryable_on_wire(&self) -> bool;
+
+    /// Whether the request got no definite response. It can be repeated if applying it twice does no harm.
+    fn is_inconclusive(&self) -> bool;
+
+    /// Whether the replicated state machine itself refused the write. The refusal then holds for earlier attempts
+    /// too. `Invalid` and `TooLarge` do not count: they depend on the limits of one member, and another member may
+    /// have accepted an earlier attempt.
+    fn is_final_refusal(&self) -> bool;
+
+    /// Whether the same linearizable read, or the same watch, may succeed later.
+    fn is_temporary(&self, fails_over: bool) -> bool;
+
+    /// Whether no leader could be reached, and the request had no effect.
+    fn is_unavailable(&self) -> bool;
+
+    /// Whether the cluster could not be reached, or had no leader.
+    fn is_outage(&self, fails_over: bool) -> bool;
+
+    /// Whether a new campaign, with a new lease, may succeed after this error. A write with an unknown outcome does
+    /// no harm here, because the lease that it granted or used is given up.
+    fn can_heal(&self, fails_over: bool) -> bool;
+
+    /// Whether the error has the reason `INVALID` on the wire.
+    fn is_invalid(&self) -> bool;
+}
+
+impl ErrorClass for Error {
+    fn is_retryable_on_wire(&self) -> bool {
         match self.class() {
             Class::Lagging | Class::Removed => true,
             Class::Unanswered => !self.maybe_committed() && !self.is_not_acquired(),
@@ -92,52 +122,41 @@ impl Error {
         }
     }
 
-    /// Whether the request got no definite response. It can be repeated if applying it twice does no harm.
-    #[doc(hidden)]
-    pub fn is_inconclusive(&self) -> bool {
+    fn is_inconclusive(&self) -> bool {
         matches!(self.class(), Class::Lagging | Class::Unanswered | Class::Unknown)
     }
 
-    /// Whether the replicated state machine itself refused the write. The refusal then holds for earlier attempts
-    /// too. `Invalid` and `TooLarge` do not count: they depend on the limits of one member, and another member may
-    /// have accepted an earlier attempt.
-    #[doc(hidden)]
-    pub fn is_final_refusal(&self) -> bool {
+    fn is_final_refusal(&self) -> bool {
         matches!(self.class(), Class::Taken | Class::Gone | Class::Early)
     }
 
-    /// Whether the same linearizable read, or the same watch, may succeed later.
-    #[doc(hidden)]
-    pub fn is_temporary(&self, fails_over: bool) -> bool {
+    fn is_temporary(&self, fails_over: bool) -> bool {
         match self.class() {
             Class::Unavailable | Class::Overloaded | Class::Unanswered => true,
             class => class == Class::Stopping && fails_over,
         }
     }
 
-    /// Whether no leader could be reached, and the request had no effect.
-    #[doc(hidden)]
-    pub fn is_unavailable(&self) -> bool {
+    fn is_unavailable(&self) -> bool {
         self.class() == Class::Unavailable
     }
 
-    /// Whether the cluster could not be reached, or had no leader.
-    #[doc(hidden)]
-    pub fn is_outage(&self, fails_over: bool) -> bool {
+    fn is_outage(&self, fails_over: bool) -> bool {
         match self.class() {
             Class::Unavailable | Class::Unanswered | Class::Unknown => true,
             class => class == Class::Stopping && fails_over,
         }
     }
 
-    /// Whether a new campaign, with a new lease, may succeed after this error. A write with an unknown outcome does
-    /// no harm here, because the lease that it granted or used is given up.
-    #[doc(hidden)]
-    pub fn can_heal(&self, fails_over: bool) -> bool {
+    fn can_heal(&self, fails_over: bool) -> bool {
         match self.class() {
             Class::Wrong | Class::Taken => false,
             Class::Stopping | Class::Removed => fails_over,
             _ => true,
         }
+    }
+
+    fn is_invalid(&self) -> bool {
+        matches!(self, Error::Invalid(_) | Error::Refused { .. } | Error::Start(_) | Error::Decode { .. })
     }
 }

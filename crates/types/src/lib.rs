@@ -7,16 +7,14 @@
 mod alarm;
 mod auth;
 mod call;
-#[doc(hidden)]
+#[allow(missing_docs, reason = "only this workspace uses the module")]
 pub mod caller;
 pub mod error;
 mod error_class;
 mod error_samples;
-#[doc(hidden)]
 pub mod input;
 mod into_bytes;
 #[cfg(feature = "json")]
-#[doc(hidden)]
 pub mod json;
 mod kv;
 mod lease;
@@ -26,16 +24,12 @@ mod lock_key;
 mod log_id;
 mod member;
 // A hook for the simulator, not part of the API: it gains a variant with each known bug.
-#[doc(hidden)]
 pub mod mutant;
-#[doc(hidden)]
 pub mod phrases;
 mod read;
 mod same_fields;
 mod start_error;
-#[doc(hidden)]
 pub mod terminal;
-#[doc(hidden)]
 pub mod ttl_lease;
 mod watch;
 mod work_error;
@@ -46,6 +40,7 @@ pub use self::auth::{
 };
 pub use self::call::CallOptions;
 pub use self::error::{Error, LeaderHint};
+pub use self::error_class::ErrorClass;
 pub use self::into_bytes::{IntoBytes, bytes};
 pub use self::kv::{
     Compare, CompareTarget, Delete, DeleteResult, KeyRange, KeyValue, Op, OpResult, Operator, Put, Range,
@@ -57,11 +52,8 @@ pub use self::lease::{
 };
 pub use self::limit::Limit;
 pub use self::limits::Limits;
-#[doc(hidden)]
 pub use self::limits::{MESSAGE_PARTS_MAX, work};
-#[doc(hidden)]
 pub use self::lock_key::LockKey;
-#[doc(hidden)]
 pub use self::log_id::LogId;
 pub use self::member::{MemberChange, NewMember};
 pub use self::read::{

@@ -6,7 +6,6 @@ use crate::input::duration_field;
 
 /// The maximum number of parts in one message: calls, operations, compares, guards and log entries. Limiting
 /// the message's size is not enough, because an empty part takes two bytes on the wire but 150 in memory.
-#[doc(hidden)]
 pub const MESSAGE_PARTS_MAX: usize = 64 << 10;
 
 /// The names that [`Error::TooLarge`](crate::Error::TooLarge) reports for the limits on the work of one

@@ -21,7 +21,6 @@ const GENERATED_DIGITS: RangeInclusive<usize> = 14..=16;
 
 /// The decoded key of an entry in a lock's queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct LockKey {
     /// The name of the lock.
     pub name: Bytes,
@@ -97,7 +96,6 @@ impl LockKey {
 
     /// Whether `key` has the form of a queue entry that was created with `lease`, through either API. The state machine
     /// calls this, so it is a rule of the log format.
-    #[doc(hidden)]
     pub fn names_lease(key: &Bytes, lease: LeaseId) -> bool {
         match LockKey::decode(key) {
             Some(native) => native.session == lease,

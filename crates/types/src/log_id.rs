@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 /// The position of an entry in the Raft log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct LogId {
     /// The term of the leader that appended the entry.
     pub term: u64,

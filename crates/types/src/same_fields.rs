@@ -1,7 +1,6 @@
 /// Implements `From` in both directions between two structs with the same fields. Write `id: session_id` for
 /// a field that is named `id` in the first struct and `session_id` in the second. The elements of a list in
 /// `[brackets]` are converted, too.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! same_fields {
     ($ours:ident, $theirs:ty { $($field:ident $(: $name:ident)?),* $(, [$list:ident])? }) => {
@@ -22,7 +21,6 @@ macro_rules! same_fields {
 }
 
 /// Implements `From` in both directions between two enums with the same variants.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! same_variants {
     ($ours:ident, $theirs:ty { $($variant:ident $(($value:ident))?),* }) => {

@@ -59,13 +59,12 @@ impl StartError {
     }
 }
 
+#[doc(hidden)]
 impl StartCause {
-    #[doc(hidden)]
     pub fn of(self, error: Error) -> StartError {
         StartError { cause: self, error: Box::new(error), origin: None }
     }
 
-    #[doc(hidden)]
     pub fn because(self, why: impl Display) -> StartError {
         self.of(Error::Invalid(why.to_string()))
     }

@@ -9,11 +9,11 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::env::random;
 use quorate_commands::{
     launcher::{self, MemberDir},
     signals::Signals,
 };
+use quorate_common::env::random;
 use quorate_platform::CtrlC;
 use rustix::{
     process::{Pid, Signal, getpgrp, kill_process},

@@ -13,8 +13,8 @@ use std::{
 };
 
 use futures::FutureExt;
-use quorate_client::env;
 use quorate_commands::{Failure, exit_code, note, signals};
+use quorate_common::env;
 use quorate_config::Config;
 use quorate_node::{StartCause, StartLink};
 use quorate_types::Error;

@@ -4,13 +4,11 @@ use std::net::TcpListener;
 
 use futures::{StreamExt, stream};
 use quorate::server::{self, ServerError};
-use quorate_client::pb::{
-    convert::{self, RequestKind},
-    v1::{
-        self, cluster_client::ClusterClient, kv_client::KvClient, maintenance_client::MaintenanceClient,
-        watch_client::WatchClient,
-    },
+use quorate_client::pb::v1::{
+    self, cluster_client::ClusterClient, kv_client::KvClient, maintenance_client::MaintenanceClient,
+    watch_client::WatchClient,
 };
+use quorate_common::pb::convert::{self, RequestKind};
 use quorate_config::{Config, MemberAddr};
 use quorate_types::{Error, KeyRange, Limits};
 use tempfile::TempDir;

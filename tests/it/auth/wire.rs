@@ -12,7 +12,7 @@ use prost_reflect::{
     SerializeOptions,
 };
 use quorate::TlsFiles;
-use quorate_client::{
+use quorate_common::{
     env::{Env, Net},
     tls::TlsNet,
 };
@@ -29,7 +29,7 @@ use crate::{etcd::text::Codec, support::SOON};
 pub static SERVICES: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let mut pool = DescriptorPool::new();
     for set in [
-        quorate_client::pb::DESCRIPTORS,
+        quorate_common::pb::DESCRIPTORS,
         quorate_etcd_proto::DESCRIPTORS,
         tonic_health::pb::FILE_DESCRIPTOR_SET,
         tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,

@@ -176,7 +176,7 @@ fn cert_writes_only_certificates_that_work() {
     };
     cert(ours, &["ca"]).expect(0);
     cert(ours, &["member", "https://db1:7401/, 127.0.0.1:7501 [::1]:7501"]).expect(0);
-    let chain = quorate_client::tls::files::certificates(&ours.join("db1.pem")).unwrap();
+    let chain = quorate_common::tls::files::certificates(&ours.join("db1.pem")).unwrap();
     let parsed = rustls::server::ParsedCertificate::try_from(&chain[0]).unwrap();
     for host in ["db1", "127.0.0.1", "::1"] {
         rustls::client::verify_server_name(&parsed, &host.try_into().unwrap()).expect(host);

@@ -8,7 +8,7 @@ use std::{
 
 use futures::future::{BoxFuture, try_join_all};
 use quorate::{Config, ConflictCause, Error, Loss, Node, node::Disks};
-use quorate_client::env::{BoxIo, Env, Listener, Net, Tcp};
+use quorate_common::env::{BoxIo, Env, Listener, Net, Tcp};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 

@@ -4,11 +4,9 @@ use std::{fs, mem::discriminant, time::Duration};
 
 use quorate::{Alarm, Config, Error, KeyValue, Limit, Refusal, StartCause};
 use quorate_api::{HttpError, etcd::EtcdError};
-use quorate_client::pb::{
-    convert::{self, RequestKind},
-    v1,
-};
+use quorate_client::pb::v1;
 use quorate_commands::Failure;
+use quorate_common::pb::convert::{self, RequestKind};
 use tonic::Status;
 
 use crate::support::repository::root;

@@ -4,7 +4,7 @@ use std::{fs, future::pending, sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::try_join_all};
 use quorate::{Config, Error, KeyRange, Loss, Node, StartCause, node::Disks};
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use tokio::{net::TcpStream, runtime::Builder, sync::oneshot, time::timeout};
 
 use super::start;

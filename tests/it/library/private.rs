@@ -12,7 +12,7 @@ use std::{
 };
 
 use quorate::Config;
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_node::{Disks, Node, PeerAccess, StartCause, StartError};
 
 use crate::{

@@ -22,7 +22,7 @@ async fn a_lock_excludes_others_and_guards_writes_until_it_is_released() -> Resu
     store.put("a", "1").guarded(&held).await?;
     assert!(store.try_lock(LockOptions::new("job")).await?.is_none());
     let impatient = store.lock("job").wait(A_WHILE);
-    assert_eq!(error(impatient.await), Error::deadline(lock::THE_LOCK));
+    assert_eq!(error(impatient.await), Error::deadline(quorate_types::phrases::THE_LOCK));
     let entries = lock::inspect(&store, &"job".into(), options()).await?.entries;
     assert!(matches!(&entries[..], [entry] if entry.holds && entry.kv.value == "first"), "{entries:?}");
     let guard = held.guard();

@@ -7,11 +7,10 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use quorate_client::{
-    Client, ClientBuilder, Error, Grant, Level, Route,
-    api::LeaseApi,
+use quorate_client::{Client, ClientBuilder, Error, Grant, Level, Route, api::LeaseApi, pb::v1};
+use quorate_common::{
     env::{BoxIo, Env, Listener, Net, Tcp},
-    pb::{metadata::CLUSTER_ID, v1},
+    pb::metadata::CLUSTER_ID,
 };
 
 use crate::support::{

@@ -17,8 +17,8 @@ use std::{
 use quorate_client::{
     Client, ClientBuilder,
     api::{KvApi, LeaseApi},
-    env::{BoxIo, Env, Listener, Net, SystemClock, Tcp},
 };
+use quorate_common::env::{BoxIo, Env, Listener, Net, SystemClock, Tcp};
 use quorate_types::{CallOptions, Error, Put, SessionSeq};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},

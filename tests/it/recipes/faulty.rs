@@ -18,8 +18,8 @@ use quorate_client::{
     ScanAnswer,
     api::{Api, KvApi, LeaseApi, WatchApi, WatchStream},
     backend::{Backend, Reply},
-    env::Env,
 };
+use quorate_common::env::Env;
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Granted, KeptAlive, KeyValue, LeaseId,
     LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Scan, Txn, TxnResult, Watch,

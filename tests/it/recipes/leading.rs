@@ -185,7 +185,7 @@ async fn a_campaign_that_cannot_succeed_ends_the_loop() -> Result<(), Error> {
     leader.elected().await;
     let _other = node.elect("other").ttl(LONG).await?;
     let impatient = node.elect("other").wait(A_WHILE).run(work);
-    assert_eq!(soon(impatient).await, Err(Error::deadline(lock::THE_LOCK)));
+    assert_eq!(soon(impatient).await, Err(Error::deadline(quorate_types::phrases::THE_LOCK)));
 
     cluster.stop(1).await?;
     let ended = soon(leader.task).await.expect("no panic");

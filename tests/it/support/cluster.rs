@@ -126,7 +126,7 @@ impl Cluster {
         let mut cluster = Cluster::prepare(spec).await;
         for id in cluster.ids() {
             let mut command = cluster.serve_command(id, &[]);
-            command.env(quorate_client::env::DISK_VARIABLE, dir.join(id.to_string()));
+            command.env(quorate_common::env::DISK_VARIABLE, dir.join(id.to_string()));
             cluster.spawn(id, command);
         }
         cluster.wait_all_ready().await;

@@ -6,7 +6,7 @@ use futures::future::try_join_all;
 use quorate::{
     Client, ClientBuilder, Config, Error, LogStoreKind, MemberAddr, Node, node::Disks, testing::Cluster,
 };
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 
 use super::{NEVER, SOON};
 

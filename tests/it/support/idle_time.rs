@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_client::env::{Clock, Env, Moment, Tcp, random};
+use quorate_common::env::{Clock, Env, Moment, Tcp, random};
 use tokio::time::Instant;
 
 /// Puts tokio's timers and [`Instant`] on idle time, and returns an environment with the same clock. The runtime

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate::{Config, MemberAddr, Node, node::Disks};
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_types::{Error, NodeId};
 use tempfile::TempDir;
 

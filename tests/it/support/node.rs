@@ -3,10 +3,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate_client::pb::{
-    convert::{RequestKind, answer, from_status},
-    v1::{self, cluster_client::ClusterClient, kv_client::KvClient, maintenance_client::MaintenanceClient},
+use quorate_client::pb::v1::{
+    self, cluster_client::ClusterClient, kv_client::KvClient, maintenance_client::MaintenanceClient,
 };
+use quorate_common::pb::convert::{RequestKind, answer, from_status};
 use quorate_types::{Consistency, Error, KeyRange, Level, Range, RangeAnswer, Revision};
 use tonic::{
     Request,

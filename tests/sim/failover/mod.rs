@@ -8,11 +8,8 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use futures::{TryStreamExt, future::try_join_all};
 use libtest_mimic::{Failed, Trial};
-use quorate_client::{
-    Client, ClientBuilder,
-    api::LeaseApi,
-    env::{Net, Tcp, random},
-};
+use quorate_client::{Client, ClientBuilder, api::LeaseApi};
+use quorate_common::env::{Net, Tcp, random};
 use quorate_types::{CallOptions, Error, Grant, KeyRange, Level, Route, WatchUpdate};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

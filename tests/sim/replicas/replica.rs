@@ -12,7 +12,7 @@ use quorate::{
     Config, KeyRange, Node,
     node::{FreeSpace, Stores},
 };
-use quorate_client::env::{Env, random};
+use quorate_common::env::{Env, random};
 use quorate_store::{
     log::{OpenError, Owner, RaftLog},
     storage::Generations,

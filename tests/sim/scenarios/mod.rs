@@ -31,11 +31,8 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{
-    Client, ClientBuilder,
-    api::KvApi,
-    env::{Net, Tcp},
-};
+use quorate_client::{Client, ClientBuilder, api::KvApi};
+use quorate_common::env::{Net, Tcp};
 use quorate_types::{CallOptions, Consistency, KeyRange, Level, Put, Range, Revision, Route, mutant::Mutant};
 use turmoil::Sim;
 

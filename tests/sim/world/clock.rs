@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::env::{Clock, Moment};
+use quorate_common::env::{Clock, Moment};
 
 use super::now;
 

@@ -20,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 
 pub use self::{
     bandwidth::BANDWIDTH_MIN,
@@ -154,7 +154,7 @@ impl World {
         Env::new(
             Arc::new(SimClock::default()),
             Arc::new(SimNet::default()),
-            Arc::new(quorate_client::env::random),
+            Arc::new(quorate_common::env::random),
         )
     }
 }

@@ -3,7 +3,7 @@
 use std::{cell::Cell, future::Future, io, pin::Pin, sync::Arc, time::Duration};
 
 use futures::stream;
-use quorate_client::env::{BoxIo, Listener, Net};
+use quorate_common::env::{BoxIo, Listener, Net};
 use turmoil::net::TcpStream;
 
 use super::bandwidth::{Bandwidth, Paced};

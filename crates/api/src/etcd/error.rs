@@ -7,7 +7,7 @@
 
 use std::borrow::Cow;
 
-use quorate_types::{Alarm, Error, Limit, Refusal};
+use quorate_types::{Alarm, Error, ErrorClass, Limit, Refusal};
 use tonic::{
     Code::{self, *},
     Status,

@@ -17,8 +17,8 @@ use quorate_client::{
 };
 use quorate_node::{Node, OnFailure};
 use quorate_types::{
-    CallOptions, Compare, CompareTarget, Error, Grant, Guard, Header, KeyRange, KeyValue, LeaseId, Level, Op,
-    OpResult, Operator, Put, Range, Revision, SortBy, Txn, TxnResult,
+    CallOptions, Compare, CompareTarget, Error, ErrorClass, Grant, Guard, Header, KeyRange, KeyValue,
+    LeaseId, Level, Op, OpResult, Operator, Put, Range, Revision, SortBy, Txn, TxnResult,
 };
 use tokio::{runtime::Handle, time::sleep};
 

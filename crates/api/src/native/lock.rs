@@ -70,7 +70,7 @@ impl Handlers {
         let progress = queue.map_ok(lock::Waiter::into_stream).try_flatten_stream().boxed();
         let progress = with_repeats(progress, self.node(call))
             .map_ok(move |progress| convert::lock::progress(progress, now.header("")));
-        Ok(call.clone().items(lock::THE_LOCK, progress))
+        Ok(call.clone().items(quorate_types::phrases::THE_LOCK, progress))
     }
 }
 

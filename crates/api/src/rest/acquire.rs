@@ -8,14 +8,15 @@
 use std::{pin::pin, time::Duration};
 
 use bytes::Bytes;
-use quorate_client::recipes::lock::THE_LOCK;
 use quorate_common::pb::{
     convert,
     v1::{self, lock_acquire_response::Progress},
 };
 use quorate_node::{OnFailure, Renewal};
 use quorate_store::state::GENERATED_IDS;
-use quorate_types::{Compare, Error, Guard, Header, LeaseId, LockMode, Op, Put, Txn, json::Number};
+use quorate_types::{
+    Compare, Error, Guard, Header, LeaseId, LockMode, Op, Put, Txn, json::Number, phrases::THE_LOCK,
+};
 use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde_json::json;

@@ -5,7 +5,7 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
 use quorate_common::pb::convert::{self, RequestKind};
 use quorate_types::{
-    Error,
+    Error, ErrorClass,
     json::{
         self,
         objects::{ErrorObject, FailureObject},

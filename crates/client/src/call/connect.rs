@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use quorate_common::{env::connect_within, pb::convert::answer};
 use quorate_types::Error;
 use tokio::time::{Instant, timeout};
 
@@ -15,8 +16,7 @@ use crate::{
         not_connected, services,
         token::Token,
     },
-    env::connect_within,
-    pb::{convert::answer, v1},
+    pb::v1,
 };
 
 impl Client {

@@ -3,11 +3,11 @@
 //! The caller's [`Error`] does not say whether a member or the client itself produced it: both report
 //! `Overloaded` and `Deadline`. Routing and retries depend on that difference, so attempts carry it.
 
+use quorate_common::pb::convert;
 use quorate_types::{Error, phrases};
 use tonic::{Code, Status};
 
 use super::retry::{self, Kind, Retry};
-use crate::pb::convert;
 
 /// A failed attempt, with the error that the caller would see.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use std::{
 
 use futures::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use quorate_types::{Error, mutant::Mutant};
+use quorate_types::{Error, ErrorClass, mutant::Mutant};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep},

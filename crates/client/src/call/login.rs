@@ -10,6 +10,7 @@ use futures::{
     future::{BoxFuture, Shared},
 };
 use parking_lot::Mutex;
+use quorate_common::pb::convert::answer;
 use quorate_types::{CallOptions, Error, Refusal, Route, Secret};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -22,7 +23,7 @@ use crate::{
         token::{Token, attach},
     },
     credentials::Credentials,
-    pb::{convert::answer, v1},
+    pb::v1,
 };
 
 /// How often one call or watch replaces a refused token before it reports the refusal.

@@ -22,7 +22,8 @@ pub mod uploads;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use quorate_types::{CallOptions, Consistency, Error, Level, NodeId, Route};
+use quorate_common::pb::{convert::error::ANSWER_FROM, metadata::check_options};
+use quorate_types::{CallOptions, Consistency, Error, ErrorClass, Level, NodeId, Route};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::metadata::AsciiMetadataValue;
 
@@ -45,7 +46,6 @@ use super::{
         token::{Token, request_with},
     },
 };
-use crate::pb::{convert::error::ANSWER_FROM, metadata::check_options};
 
 /// How many closed connections a call replaces without counting that as a retry.
 const CLOSED_CONNECTIONS_MAX: u32 = 8;

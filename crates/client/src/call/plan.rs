@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use quorate_common::pb::metadata::REQUEST_ID;
 use quorate_types::Route;
 use tokio::time::Instant;
 use tonic::{Request, metadata::AsciiMetadataValue};
 
 use super::{pace::Work, retry::Kind, routing::ClusterView};
-use crate::pb::metadata::REQUEST_ID;
 
 /// The parameters shared by all attempts of a call.
 pub(crate) struct Plan {

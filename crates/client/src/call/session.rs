@@ -9,6 +9,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use quorate_common::pb::convert::lease;
 use quorate_types::{CallOptions, Error, LeaseId, Route, SESSION_RESPONSES_MAX, SessionSeq};
 use tokio::{
     sync::Notify,
@@ -22,10 +23,7 @@ use crate::{
     Client,
     api::LeaseApi,
     connection::pipeline::Transport,
-    pb::{
-        convert::lease,
-        v1::{self, session_client::SessionClient},
-    },
+    pb::v1::{self, session_client::SessionClient},
 };
 
 /// The time to live of the session. It is much longer than an election or the deadline of a write.

@@ -9,6 +9,7 @@ use futures::{
     FutureExt,
     future::{BoxFuture, Shared, select_all},
 };
+use quorate_common::env::{LOOKUP_UNFINISHED, srv_name};
 use quorate_types::{Error, input::Address};
 use tokio::time::{Instant, timeout_at};
 
@@ -18,11 +19,7 @@ use super::{
     retry::{PAUSE_MAX, TIMEOUT_MAX},
     routing::Endpoint,
 };
-use crate::{
-    Client,
-    connection::not_connected,
-    env::{LOOKUP_UNFINISHED, srv_name},
-};
+use crate::{Client, connection::not_connected};
 
 /// The least time between the starts of two lookups of a name, however many calls fail.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(500);

@@ -18,6 +18,10 @@ use futures::{
 };
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use quorate_common::{
+    env::{BoxIo, Net, check_srv_name, srv_name},
+    pb::convert::root_cause,
+};
 use quorate_types::{Error, input::Address};
 use tokio::time::Instant;
 use tokio_util::io::InspectReader;
@@ -30,10 +34,7 @@ use self::{
     pipeline::Pipeline,
     token::{Token, request_with},
 };
-use crate::{
-    env::{BoxIo, Net, check_srv_name, srv_name},
-    pb::{convert::root_cause, v1},
-};
+use crate::pb::v1;
 
 /// A request for the member list. It shows whether the member is responsive.
 type Probe = BoxFuture<'static, Result<v1::MembersResponse, Status>>;

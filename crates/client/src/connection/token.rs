@@ -1,9 +1,8 @@
 //! The token that names the client's user, and the metadata in which a request carries it.
 
+use quorate_common::pb::metadata::{AUTHORIZATION, BEARER, CLUSTER_ID};
 use quorate_types::{ClusterId, Error, Secret};
 use tonic::{Request, metadata::AsciiMetadataValue};
-
-use crate::pb::metadata::{AUTHORIZATION, BEARER, CLUSTER_ID};
 
 /// Stands in for a token while authentication is off. Once it is on, members refuse this, and the client logs
 /// in. Without it they would take the client for the user in its certificate.

@@ -4,13 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
+use quorate_common::env::{Env, Moment};
 use quorate_types::{CallOptions, Consistency, Error, KeyRange, Range, Revision};
 use tokio::sync::{Notify, watch};
 
-use crate::{
-    backend::SharedBackend,
-    env::{Env, Moment},
-};
+use crate::backend::SharedBackend;
 
 /// Makes a linearizable read, and returns its revision.
 type ReadRevision = Box<dyn Fn() -> BoxFuture<'static, Result<Revision, Error>> + Send>;

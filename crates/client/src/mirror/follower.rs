@@ -7,13 +7,15 @@
 use std::{mem, pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
+use quorate_common::env::Moment;
 use quorate_types::{
-    CallOptions, Error, Header, KeyRange, Level, Range, Revision, Watch, WatchUpdate, error::printable,
+    CallOptions, Error, ErrorClass, Header, KeyRange, Level, Range, Revision, Watch, WatchUpdate,
+    error::printable,
 };
 use tokio::{sync::watch, time::sleep};
 
 use super::{contact::Contact, snapshot::Snapshot};
-use crate::{backend::SharedBackend, env::Moment, recipes::backoff::Backoff};
+use crate::{backend::SharedBackend, recipes::backoff::Backoff};
 
 /// How often the follower asks for the cluster's revision, and the watch reports its own.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);

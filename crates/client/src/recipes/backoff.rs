@@ -4,7 +4,7 @@
 use std::{future::Future, time::Duration};
 
 use futures::FutureExt;
-use quorate_types::Error;
+use quorate_types::{Error, ErrorClass};
 use tokio::time::sleep;
 
 use crate::{backend::SharedBackend, holders};

@@ -4,14 +4,13 @@
 use std::{future::Future, pin::pin};
 
 use futures::{FutureExt, future::FusedFuture};
-use quorate_types::{Error, LockMode, LockProgress, WorkError};
+use quorate_types::{Error, ErrorClass, LockMode, LockProgress, WorkError, phrases::THE_LOCK};
 use tokio::time::Instant;
 
 use super::{
     acquire::{Miss, Policy, acquire, log_interruptions},
     backoff::Backoff,
     guard::LockGuard,
-    lock::THE_LOCK,
     loss::Loss,
     options::LockOptions,
     tenure::Tenure,
@@ -75,7 +74,6 @@ pub(crate) async fn lead<A: Api, T, E: WorkError, W: Future<Output = Result<T, E
 ///
 /// # Errors
 /// `Deadline` if `options.wait` passes or `stop` resolves; any error that cannot heal.
-#[doc(hidden)]
 pub async fn lock_through_outages<A: Api>(
     api: &A,
     options: LockOptions,

@@ -12,7 +12,6 @@ use quorate_types::{
 use crate::backend::SharedBackend;
 
 /// The search for a session's detached entry in the queue of a lock.
-#[doc(hidden)]
 pub struct DetachedEntry {
     /// The name of the lock.
     pub name: Bytes,

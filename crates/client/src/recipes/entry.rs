@@ -27,7 +27,6 @@ use crate::backend::SharedBackend;
 const DELETE_ATTEMPTS: u32 = 10;
 
 /// How the entry of a failed call is removed.
-#[doc(hidden)]
 pub enum CleanUp {
     /// The call deletes its entry.
     Entry,
@@ -38,7 +37,6 @@ pub enum CleanUp {
 }
 
 /// A member's claim on an entry, on behalf of one call. Dropping it withdraws the claim in the background.
-#[doc(hidden)]
 pub trait EntryClaim: Send + Sync {
     /// Runs a transaction that creates or finds the entry, and claims the entry for a waiting call.
     fn enter(

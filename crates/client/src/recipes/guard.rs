@@ -138,30 +138,6 @@ impl<A: Api> LockGuard<A> {
         self.holding.release().await
     }
 
-    /// Sets the time between two keep-alives, for a holder that must stop well before its lease expires.
-    #[doc(hidden)]
-    pub fn renew_every(&self, period: Duration) {
-        self.holding.lease.share().period.send_replace(period);
-    }
-
-    /// Why the lock is lost or is running out, for a holder that stops before it is lost.
-    #[doc(hidden)]
-    pub fn loss_cause(&self) -> Loss {
-        self.holding.lease.share().loss_cause()
-    }
-
-    /// Follows the holder's key from now on, for a holder that must notice even an early deletion at once.
-    #[doc(hidden)]
-    pub fn follow_key_now(&self) {
-        self.holding.lease.share().follow_now.notify_one();
-    }
-
-    /// Returns a view of this grant for other tasks.
-    #[doc(hidden)]
-    pub fn tenure(&self) -> Tenure<A> {
-        Tenure::new(self.holding.lease.share(), self.guard(), self.store.clone())
-    }
-
     /// Marks the lock as lost, and then revokes its lease. Unlike [`LockGuard::release`], this also revokes a
     /// lease that has outlived its entry.
     pub(super) async fn end(self) {
@@ -257,5 +233,29 @@ impl<A: Api> fmt::Debug for Leadership<A> {
             .field("guard", &self.guard())
             .field("remaining", &self.remaining())
             .finish_non_exhaustive()
+    }
+}
+
+// For `quorate lock` and the Python package.
+#[doc(hidden)]
+impl<A: Api> LockGuard<A> {
+    /// Sets the time between two keep-alives, for a holder that must stop well before its lease expires.
+    pub fn renew_every(&self, period: Duration) {
+        self.holding.lease.share().period.send_replace(period);
+    }
+
+    /// Why the lock is lost or is running out, for a holder that stops before it is lost.
+    pub fn loss_cause(&self) -> Loss {
+        self.holding.lease.share().loss_cause()
+    }
+
+    /// Follows the holder's key from now on, for a holder that must notice even an early deletion at once.
+    pub fn follow_key_now(&self) {
+        self.holding.lease.share().follow_now.notify_one();
+    }
+
+    /// Returns a view of this grant for other tasks.
+    pub fn tenure(&self) -> Tenure<A> {
+        Tenure::new(self.holding.lease.share(), self.guard(), self.store.clone())
     }
 }

@@ -23,7 +23,10 @@ use std::{
 use bytes::Bytes;
 use futures::{FutureExt, TryFutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use quorate_types::{CallOptions, Error, Grant, Granted, Guard, KeptAlive, LeaseId, error::printable};
+use quorate_common::env::Moment;
+use quorate_types::{
+    CallOptions, Error, ErrorClass, Grant, Granted, Guard, KeptAlive, LeaseId, error::printable,
+};
 use tokio::{
     runtime::Handle,
     sync::{Notify, watch},
@@ -40,7 +43,6 @@ use super::{
 };
 use crate::{
     backend::SharedBackend,
-    env::Moment,
     holders::{Holders, dismissal, refusal},
 };
 

@@ -2,11 +2,12 @@
 
 use std::{fmt, marker::PhantomData, time::Duration};
 
+use quorate_common::env::Moment;
 use quorate_types::{CallOptions, Error, Granted, LeaseId};
 use tokio_util::sync::CancellationToken;
 
 use super::{keeper::OwnedLease, loss::Loss};
-use crate::{api::Api, env::Moment};
+use crate::api::Api;
 
 /// A lease that is kept alive until it is dropped. Dropping it revokes the lease in the background.
 ///

@@ -13,7 +13,6 @@ pub(super) const LEAVING_TIME_MAX: Duration = Duration::from_millis(750);
 
 /// Runs one step of leaving, such as revoking a lease or closing a session. `since` is when the caller gave up, so all
 /// its steps share one limit. Returns `None` if the step does not finish in time.
-#[doc(hidden)]
 pub async fn leave<T>(since: Instant, step: impl Future<Output = T>) -> Option<T> {
     timeout_at(since + LEAVING_TIME_MAX, step).await.ok()
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorate_types::{
     Acquire, CallOptions, Delete, Error, Guard, Header, Held, KeyRange, KeyValue, Limit, LockKey, LockMode,
-    LockState, Revision, WriteAnswer, error::printable, mutant::Mutant, phrases,
+    LockState, Revision, WriteAnswer, error::printable, mutant::Mutant,
 };
 use tokio::task::coop::consume_budget;
 
@@ -27,10 +27,6 @@ use super::{
     waiter::WaitingCall,
 };
 use crate::{api::Api, backend::SharedBackend};
-
-/// The value of `waiting_for` by which [`Error::is_not_acquired`] recognizes its error.
-#[doc(hidden)]
-pub const THE_LOCK: &str = phrases::THE_LOCK;
 
 /// The maximum number of entries that [`inspect`] returns.
 const INSPECT_ENTRIES_MAX: usize = 10_000;

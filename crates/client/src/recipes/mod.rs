@@ -51,14 +51,12 @@ mod tenure;
 mod tests;
 mod waiter;
 
-#[doc(hidden)]
-pub use self::candidate::lock_through_outages;
 pub use self::guard::{Leadership, LockGuard};
 pub use self::kept_lease::KeptLease;
-#[doc(hidden)]
-pub use self::leaving::leave;
 pub use self::loss::Loss;
 pub use self::methods::Recipes;
 pub use self::options::LockOptions;
 pub use self::registration::Registration;
 pub use self::tenure::Tenure;
+#[doc(hidden)]
+pub use self::{candidate::lock_through_outages, leaving::leave};

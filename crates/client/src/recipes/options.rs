@@ -4,9 +4,8 @@ use std::{process, time::Duration};
 
 use bytes::Bytes;
 use nix::unistd::gethostname;
+use quorate_common::env::is_simulated;
 use quorate_types::{IntoBytes, LockMode};
-
-use crate::env::is_simulated;
 
 /// Options for acquiring a lock or campaigning in an election.
 ///

@@ -23,13 +23,11 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Whether `found`, the pair under the guard's key, is still the entry that was granted. A key that was deleted and put
 /// again is another entry. A key that has moved to another lease still blocks the queue, but its holder must stop: that lease
 /// can end at any moment, whatever the holder renews.
-#[doc(hidden)]
 pub fn is_granted_entry(guard: &Guard, found: Option<&KeyValue>) -> bool {
     found.is_some_and(|kv| kv.create_revision == guard.fencing_token && LockKey::of_entry(kv).is_some())
 }
 
 /// Resolves when a holder's entry is gone from the queue of its lock.
-#[doc(hidden)]
 pub async fn entry_gone<A: Api>(api: &A, guard: &Guard) {
     until_entry_gone(&api.shared_backend(), guard).await;
 }

@@ -83,7 +83,6 @@ impl Query {
 ///
 /// A key of Quorate's own form counts whatever its lease, because its guard passes for as long as it exists. An etcd
 /// client's key can be told from other data only by its lease.
-#[doc(hidden)]
 pub fn queued_key(pair: &KeyValue) -> Option<LockKey> {
     LockKey::decode(&pair.key).or_else(|| LockKey::of_entry(pair))
 }

@@ -4,7 +4,9 @@ use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate_types::{CallOptions, Compare, Error, KeyRange, KeyValue, Op, OpResult, Put, Range, Txn};
+use quorate_types::{
+    CallOptions, Compare, Error, ErrorClass, KeyRange, KeyValue, Op, OpResult, Put, Range, Txn,
+};
 use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 

@@ -12,7 +12,8 @@ use futures::{
     stream::{self, BoxStream},
 };
 use quorate_types::{
-    CallOptions, Consistency, Error, IntoBytes, KeyValue, Limit, Range, RangeAnswer, Revision, Scan, SortBy,
+    CallOptions, Consistency, Error, ErrorClass, IntoBytes, KeyValue, Limit, Range, RangeAnswer, Revision,
+    Scan, SortBy,
 };
 use tokio::time::{Instant, timeout};
 

@@ -2,6 +2,10 @@
 
 use std::{collections::BTreeMap, future::Future};
 
+use quorate_common::pb::{
+    convert::{self, answer},
+    metadata::PASSWORD,
+};
 use quorate_types::{
     AuthChange, AuthStatus, CallOptions, Error, LeaseId, LeaseOwner, Role, Route, Secret, User, WriteAnswer,
 };
@@ -12,11 +16,7 @@ use crate::{
     api::{AsyncResult, AuthApi},
     call::{pace::Work, retry::Kind},
     connection::{pipeline::Transport, services},
-    pb::{
-        convert::{self, answer},
-        metadata::PASSWORD,
-        v1::{self, auth_admin_client::AuthAdminClient, auth_change_request::Change},
-    },
+    pb::v1::{self, auth_admin_client::AuthAdminClient, auth_change_request::Change},
 };
 
 impl AuthApi for Client {

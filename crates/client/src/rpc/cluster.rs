@@ -7,6 +7,10 @@ use std::{
 };
 
 use futures::future::BoxFuture;
+use quorate_common::pb::{
+    convert::{self, RequestKind},
+    metadata::{CLUSTER_ID, REJOINS},
+};
 use quorate_types::{CallOptions, Error, MemberChange, Revision, Route};
 use tokio::time::{Instant, timeout};
 
@@ -19,11 +23,7 @@ use crate::{
         routing::{Endpoint, Observation},
     },
     connection::{Connection, not_connected, pipeline::Transport, services, token::Token},
-    pb::{
-        convert::{self, RequestKind},
-        metadata::{CLUSTER_ID, REJOINS},
-        v1::{self, maintenance_client::MaintenanceClient},
-    },
+    pb::v1::{self, maintenance_client::MaintenanceClient},
 };
 
 /// The minimum interval between member list refreshes triggered by a failure or an unknown leader.

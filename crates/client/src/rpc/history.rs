@@ -27,22 +27,6 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 type Responses = BoxStream<'static, Result<v1::WatchResponse, Error>>;
 
 impl Client {
-    /// Sends `History.Times`, to the leader if possible.
-    ///
-    /// # Errors
-    /// Fails if no member answers within the deadline.
-    #[doc(hidden)]
-    pub fn times(&self, options: CallOptions) -> BoxFuture<'_, Result<v1::TimesResponse, Error>> {
-        self.in_task(move |client| async move {
-            if let Some(times) = client.times_of_leader(options.clone()).await {
-                return Ok(times);
-            }
-
-            let plan = client.plan(Kind::Read, Route::Any, options)?.doing(Work::Local);
-            Ok(client.call(&plan, || v1::TimesRequest {}, send_times).await?.message)
-        })
-    }
-
     /// Asks the leader directly. A route would prefer any member that is already connected.
     async fn times_of_leader(&self, options: CallOptions) -> Option<v1::TimesResponse> {
         let timeout = options.timeout.map_or(LEADER_TIMEOUT, |timeout| timeout.min(LEADER_TIMEOUT));
@@ -57,6 +41,43 @@ impl Client {
         self.view().learn_cluster(&leader, times.header.as_ref()?.cluster_id).ok()?;
         Some(times)
     }
+}
+
+async fn send_times(
+    to: Transport,
+    request: Request<v1::TimesRequest>,
+) -> Result<Response<v1::TimesResponse>, Status> {
+    HistoryClient::new(to.channel).times(request).await
+}
+
+/// Returns the requests of a stream with one watch. They end when the sender of `prompts` is dropped.
+fn requests(create: v1::WatchCreate, prompts: watch::Receiver<()>) -> impl Stream<Item = v1::WatchRequest> {
+    let progress = stream::unfold(prompts, |mut prompts| async {
+        prompts.changed().await.ok()?;
+        Some((watch_request::Request::Progress(v1::WatchProgress::default()), prompts))
+    });
+
+    let create = stream::once(ready(watch_request::Request::Create(create)));
+    create.chain(progress).map(|request| v1::WatchRequest { request: Some(request) })
+}
+
+// For `quorate history` and `quorate undo`.
+#[doc(hidden)]
+impl Client {
+    /// Sends `History.Times`, to the leader if possible.
+    ///
+    /// # Errors
+    /// Fails if no member answers within the deadline.
+    pub fn times(&self, options: CallOptions) -> BoxFuture<'_, Result<v1::TimesResponse, Error>> {
+        self.in_task(move |client| async move {
+            if let Some(times) = client.times_of_leader(options.clone()).await {
+                return Ok(times);
+            }
+
+            let plan = client.plan(Kind::Read, Route::Any, options)?.doing(Work::Local);
+            Ok(client.call(&plan, || v1::TimesRequest {}, send_times).await?.message)
+        })
+    }
 
     /// Starts a watch on a stream of its own. Unlike [`Client::watch`], it does not join the
     /// fragments of a revision in memory, and does not resume. Each change of `prompts` asks for its progress. The
@@ -64,7 +85,6 @@ impl Client {
     ///
     /// # Errors
     /// Fails if no member answers within the deadline. A member refuses the watch in its first response.
-    #[doc(hidden)]
     pub fn watch_fragments(
         &self,
         create: v1::WatchCreate,
@@ -85,22 +105,4 @@ impl Client {
             Ok(stream::once(ready(Ok(first))).chain(rest.into_chunks()).boxed())
         })
     }
-}
-
-async fn send_times(
-    to: Transport,
-    request: Request<v1::TimesRequest>,
-) -> Result<Response<v1::TimesResponse>, Status> {
-    HistoryClient::new(to.channel).times(request).await
-}
-
-/// Returns the requests of a stream with one watch. They end when the sender of `prompts` is dropped.
-fn requests(create: v1::WatchCreate, prompts: watch::Receiver<()>) -> impl Stream<Item = v1::WatchRequest> {
-    let progress = stream::unfold(prompts, |mut prompts| async {
-        prompts.changed().await.ok()?;
-        Some((watch_request::Request::Progress(v1::WatchProgress::default()), prompts))
-    });
-
-    let create = stream::once(ready(watch_request::Request::Create(create)));
-    create.chain(progress).map(|request| v1::WatchRequest { request: Some(request) })
 }

@@ -1,15 +1,13 @@
 //! Writes pairs from another store.
 
 use futures::future::BoxFuture;
+use quorate_common::pb::convert::answer;
 use quorate_types::{CallOptions, Error, WriteAnswer};
 
 use crate::{
     Client,
     connection::pipeline::Transport,
-    pb::{
-        convert::answer,
-        v1::{ImportRequest, maintenance_client::MaintenanceClient},
-    },
+    pb::v1::{ImportRequest, maintenance_client::MaintenanceClient},
 };
 
 impl Client {

@@ -3,6 +3,10 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
+use quorate_common::pb::{
+    convert::{self, answer},
+    large::AnswerSize,
+};
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Header, KeyValue, Level, Put, Range,
     RangeAnswer, Revision, Route, Txn, TxnResult, WriteAnswer,
@@ -17,11 +21,7 @@ use crate::{
         pipeline::{Pipelined, Transport},
         services,
     },
-    pb::{
-        convert::{self, answer},
-        large::AnswerSize,
-        v1::{self, leased_kv_client::LeasedKvClient},
-    },
+    pb::v1::{self, leased_kv_client::LeasedKvClient},
 };
 
 impl Client {

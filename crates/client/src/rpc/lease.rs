@@ -1,6 +1,7 @@
 //! The calls for leases. `renewals` has their keep-alives.
 
 use bytes::Bytes;
+use quorate_common::pb::convert::lease;
 use quorate_types::{
     CallOptions, Error, Grant, Granted, LeaseId, LeaseInfo, LeaseList, Revoked, Route, WriteAnswer,
 };
@@ -9,7 +10,7 @@ use crate::{
     Client,
     call::{pace::Work, retry::Kind},
     connection::{pipeline::Transport, services},
-    pb::{convert::lease, v1},
+    pb::v1,
 };
 
 impl Client {

@@ -14,6 +14,10 @@ use std::{
 
 use futures::stream;
 use parking_lot::Mutex;
+use quorate_common::{
+    env::Moment,
+    pb::convert::{self, lease},
+};
 use quorate_types::{CallOptions, Error, Header, KeptAlive, LeaseId, Route};
 use tokio::{
     runtime::{self, Handle},
@@ -27,11 +31,7 @@ use crate::{
     Client,
     call::{pace::Work, retry::Kind},
     connection::{pipeline::Transport, services},
-    env::Moment,
-    pb::{
-        convert::{self, lease},
-        v1,
-    },
+    pb::v1,
 };
 
 /// The least time that a batch waits. Leases that have failed together all join the next batch in this time.

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, TryStreamExt, future::BoxFuture, stream};
+use quorate_common::pb::convert::{self, RequestKind, answer};
 use quorate_types::{CallOptions, Consistency, Error, Evidence, Header, KeyValue, Level, Scan};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
@@ -14,10 +15,7 @@ use crate::{
     Client, ScanAnswer,
     call::{Answered, Plan},
     connection::{pipeline::Transport, services},
-    pb::{
-        convert::{self, RequestKind, answer},
-        v1,
-    },
+    pb::v1,
 };
 
 impl Client {

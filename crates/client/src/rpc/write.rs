@@ -1,6 +1,7 @@
 //! Sends a write exactly once.
 
 use prost::Message;
+use quorate_common::pb::convert;
 use quorate_types::{CallOptions, Error, Route, WriteAnswer};
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
@@ -12,7 +13,7 @@ use crate::{
         session::{self, SequenceNumber},
     },
     connection::pipeline::Transport,
-    pb::{convert, v1},
+    pb::v1,
 };
 
 /// A request that carries guards and a sequence number.

@@ -33,7 +33,11 @@ async fn a_write_to_a_proxy_without_a_member_is_known_to_have_failed() {
         }
     });
     let status = connection::services::kv(channel).put(v1::PutRequest::default()).await.unwrap_err();
-    let error = pb::convert::from_status(&status, "the proxy", pb::convert::RequestKind::Write);
+    let error = quorate_common::pb::convert::from_status(
+        &status,
+        "the proxy",
+        quorate_common::pb::convert::RequestKind::Write,
+    );
     assert!(!error.maybe_committed(), "{error:?}");
 }
 

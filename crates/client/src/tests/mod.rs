@@ -18,6 +18,10 @@ use futures::{
     future::{BoxFuture, ready},
     stream,
 };
+use quorate_common::{
+    env::{BoxIo, Listener, Net, SystemClock, Tcp},
+    pb::convert::to_status,
+};
 use quorate_types::{
     CallOptions, Evidence, Header, KeyRange, Level, Mechanism, MemberRole, Put, Range, RangeAnswer,
     RangeResult, Scan, SessionSeq, Waited, WriteAnswer, error::LeaderHint,
@@ -32,15 +36,11 @@ use tonic::{Request, Response, Status, transport::Server};
 use super::*;
 use crate::{
     api::KvApi,
-    env::{BoxIo, Listener, Net, SystemClock, Tcp},
-    pb::{
-        convert::to_status,
-        v1::{
-            self,
-            auth_server::AuthServer,
-            kv_server::{Kv, KvServer},
-            session_server::{Session, SessionServer},
-        },
+    pb::v1::{
+        self,
+        auth_server::AuthServer,
+        kv_server::{Kv, KvServer},
+        session_server::{Session, SessionServer},
     },
 };
 

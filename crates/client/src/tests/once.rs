@@ -2,11 +2,10 @@
 
 use std::{io::ErrorKind::ConnectionRefused, time::Duration};
 
+use quorate_common::env::{Clock, Moment};
+
 use super::*;
-use crate::{
-    env::{Clock, Moment},
-    recipes::once::YEAR,
-};
+use crate::recipes::once::YEAR;
 
 /// A network in which nothing listens.
 struct Deserted;

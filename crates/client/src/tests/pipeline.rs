@@ -6,13 +6,11 @@ use futures::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
+use quorate_common::pb::metadata::REQUEST_ID;
 use tonic::{Request, Status, Streaming, metadata::MetadataMap};
 
 use super::Member;
-use crate::pb::{
-    metadata::REQUEST_ID,
-    v1::{self, kv_server::Kv, pipeline_answer::Answer, pipeline_call},
-};
+use crate::pb::v1::{self, kv_server::Kv, pipeline_answer::Answer, pipeline_call};
 
 pub(super) type Responses = BoxStream<'static, Result<v1::PipelineResponse, Status>>;
 

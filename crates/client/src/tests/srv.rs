@@ -2,8 +2,9 @@
 
 use std::future::pending;
 
+use quorate_common::env::LOOKUP_UNFINISHED;
+
 use super::*;
-use crate::env::LOOKUP_UNFINISHED;
 
 /// A network in which `srv:members` has the `targets`, and any name that contains `silent` gets no answer.
 #[derive(Default)]

@@ -1,11 +1,9 @@
 //! Tracks a watch's position in the store's history, to determine which events the caller has yet to receive.
 
+use quorate_common::pb::convert::{self, RequestKind, answer};
 use quorate_types::{Error, Revision, Watch, WatchEvent, WatchUpdate, mutant::Mutant};
 
-use crate::pb::{
-    convert::{self, RequestKind, answer},
-    v1,
-};
+use crate::pb::v1;
 
 /// The position of a watch. It is preserved across failovers.
 #[derive(Debug)]

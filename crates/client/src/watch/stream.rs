@@ -9,6 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use quorate_common::pb::convert::{self, RequestKind};
 use quorate_types::{CallOptions, Error, Route};
 use tokio::{
     sync::{Notify, mpsc},
@@ -31,10 +32,7 @@ use crate::{
         services::ANSWER_BYTES_MAX,
         token::{Token, request_with},
     },
-    pb::{
-        convert::{self, RequestKind},
-        v1::{self, watch_client::WatchClient, watch_request},
-    },
+    pb::v1::{self, watch_client::WatchClient, watch_request},
 };
 
 /// The maximum number of requests that are queued for the member. New watches wait for a slot.

@@ -9,10 +9,8 @@ use std::{
 
 use clap::{Args, ValueEnum};
 use futures::future::join_all;
-use quorate_client::{
-    ClientBuilder, Credentials, TlsFiles,
-    env::{CONNECT_TIMEOUT, Tcp, check_srv_name, resolve_within, srv_name},
-};
+use quorate_client::{ClientBuilder, Credentials, TlsFiles};
+use quorate_common::env::{CONNECT_TIMEOUT, Tcp, check_srv_name, resolve_within, srv_name};
 use quorate_types::{
     CallOptions, ClusterId, Consistency, Error, Level, Revision, Route, Secret,
     input::{Address, unquote},

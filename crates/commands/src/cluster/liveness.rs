@@ -5,8 +5,8 @@
 use std::{env, error::Error, future::poll_fn, pin::Pin, process::ExitCode, sync::Arc};
 
 use hyper::{Request, body::Body as _};
-use quorate_client::{
-    TlsFiles,
+use quorate_client::TlsFiles;
+use quorate_common::{
     env::{Net, Tcp, resolve_within},
     pb::convert::error::root_cause,
     tls::TlsNet,

@@ -2,8 +2,8 @@
 
 use std::{fmt::Display, io};
 
-use quorate_client::env::is_machine_failure;
-use quorate_types::{Error, Refusal};
+use quorate_common::env::is_machine_failure;
+use quorate_types::{Error, ErrorClass, Refusal};
 
 use crate::{exit_code, output::ErrorObject};
 

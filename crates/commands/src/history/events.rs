@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use futures::{TryStreamExt, stream::BoxStream};
-use quorate_client::pb::{convert::error::from_detail, v1};
-use quorate_types::{Error, Refusal, Revision, Watch, WatchEvent};
+use quorate_client::pb::v1;
+use quorate_common::pb::convert::error::from_detail;
+use quorate_types::{Error, ErrorClass, Refusal, Revision, Watch, WatchEvent};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},

@@ -10,8 +10,8 @@ use std::{
 
 use hyper_util::rt::TokioIo;
 use prost::Message;
-use quorate_client::{
-    Credentials, TlsFiles,
+use quorate_client::{Credentials, TlsFiles};
+use quorate_common::{
     env::{Net, Tcp, connect_within, resolve_within},
     tls::TlsNet,
 };

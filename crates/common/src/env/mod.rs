@@ -21,22 +21,15 @@ use std::sync::Arc;
 
 pub use self::blocking::{Blocking, BlockingError, blocking};
 pub use self::clock::{Clock, Moment, SystemClock};
-#[doc(hidden)]
 pub use self::dialer::Dialer;
-#[doc(hidden)]
 pub use self::failures::is_machine_failure;
-#[doc(hidden)]
 pub use self::listen::{BACKLOG, bind_any};
 pub use self::net::{BoxIo, CONNECT_TIMEOUT, Incoming, Listener, Net, Tcp};
-#[doc(hidden)]
 pub use self::net::{LOOKUP_UNFINISHED, connect_within, resolve_within};
-#[doc(hidden)]
 pub use self::pause::{pausable, pause, resume};
 pub use self::simulation::{is_simulated, random, simulate};
 pub use self::skew::{CLOCK_VARIABLE, follow_clock_file, skewed, to_machine_time};
-#[doc(hidden)]
 pub use self::slow_disk::{DISK_VARIABLE, delay_sync, follow_disk_file};
-#[doc(hidden)]
 pub use self::srv::{check_srv_name, srv_name};
 
 /// The public path of this module, by which users filter the log.

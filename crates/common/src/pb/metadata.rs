@@ -29,7 +29,6 @@ pub fn is_printable_id(id: &str) -> bool {
 ///
 /// # Errors
 /// `Invalid` or `TooLarge` for a request id that members would not accept; `Deadline` for a timeout of zero.
-#[doc(hidden)]
 pub fn check_options(options: &CallOptions) -> Result<(), Error> {
     options.request_id.as_deref().map_or(Ok(()), check_request_id)?;
     match options.timeout {
@@ -51,5 +50,4 @@ fn check_request_id(id: &str) -> Result<(), Error> {
 }
 
 /// In the response to the removal of a replica that would join again: its peer address.
-#[doc(hidden)]
 pub const REJOINS: &str = "quorate-rejoins-bin";

@@ -3,7 +3,6 @@
 
 mod certificate;
 mod explanation;
-#[doc(hidden)]
 pub mod files;
 mod identity;
 mod pem;

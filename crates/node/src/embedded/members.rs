@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use quorate_client::backend::Reply;
 use quorate_common::pb::v1::ChangeMembersResponse as ChangedMembers;
-use quorate_types::{CallOptions, Error, MemberChange};
+use quorate_types::{CallOptions, Error, ErrorClass, MemberChange};
 use tokio::time::{Instant, sleep};
 
 use super::Embedded;

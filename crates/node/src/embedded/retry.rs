@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use quorate_client::backend::Reply;
-use quorate_types::{CallOptions, Consistency, Error, Level};
+use quorate_types::{CallOptions, Consistency, Error, ErrorClass, Level};
 use tokio::time::sleep;
 
 use super::Embedded;

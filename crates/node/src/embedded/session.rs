@@ -7,7 +7,7 @@ use futures::{FutureExt, future::BoxFuture};
 use quorate_client::session::{SequenceNumber, SessionOwner, TTL};
 use quorate_raft::types::Proposal;
 use quorate_store::state::{Applied, Command, GrantLease, Operation, Outcome, Part, Parts, Rejection};
-use quorate_types::{CallOptions, Error, Grant, LeaseId, WriteAnswer};
+use quorate_types::{CallOptions, Error, ErrorClass, Grant, LeaseId, WriteAnswer};
 use tokio::{task::unconstrained, time::Instant};
 
 use super::{

@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use quorate_client::api::{KvApi, LeaseApi};
-use quorate_types::{CallOptions, Error, Grant, Granted, Txn, TxnResult, WriteAnswer};
+use quorate_types::{CallOptions, Error, ErrorClass, Grant, Granted, Txn, TxnResult, WriteAnswer};
 
 use crate::Node;
 

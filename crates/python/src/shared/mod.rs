@@ -14,10 +14,8 @@ use std::{mem, sync::Arc, time::Duration};
 use futures::FutureExt;
 use http_body_util::BodyExt;
 use quorate::{CallOptions, Client, ClientBuilder, Error, Member, NodeId};
-use quorate_client::{
-    env::{Env, Net},
-    pb::v1::StatusResponse,
-};
+use quorate_client::pb::v1::StatusResponse;
+use quorate_common::env::{Env, Net};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -187,7 +185,7 @@ impl SharedMember {
         };
         let unreachable = |error: Box<dyn std::error::Error + Send + Sync>| Error::Connection {
             endpoint: ENDPOINT.to_owned(),
-            why: quorate_client::pb::convert::root_cause(&*error),
+            why: quorate_common::pb::convert::root_cause(&*error),
             maybe_committed: false,
         };
         let fetched = timeout(PAGE_TIMEOUT, fetch.boxed()).await;

@@ -15,7 +15,7 @@ use futures::{
     stream,
 };
 use quorate::node::WORKERS_SOCKET;
-use quorate_client::env::{BoxIo, Listener, Net};
+use quorate_common::env::{BoxIo, Listener, Net};
 use quorate_platform::Shortcut;
 use rustix::process::geteuid;
 use tokio::{

@@ -5,9 +5,7 @@
 
 mod address;
 pub mod duration;
-#[doc(hidden)]
 pub mod duration_field;
-#[doc(hidden)]
 pub mod level;
 pub mod text;
 

@@ -4,7 +4,7 @@
 //! integers are therefore written as strings of digits, and accepted in that form. Strings are safe to show in a
 //! terminal.
 
-#[doc(hidden)]
+#[allow(missing_docs, reason = "only this workspace uses the module")]
 pub mod objects;
 
 use std::{fmt, io};

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use serde::{Serialize, Serializer};
 
 use crate::{
-    Error, Evidence, Header, KeyValue, LeaseId, LockEntry, LockMode, NodeId, RangeResult, Revision,
-    WatchEvent, WriteAnswer,
+    Error, ErrorClass, Evidence, Header, KeyValue, LeaseId, LockEntry, LockMode, NodeId, RangeResult,
+    Revision, WatchEvent, WriteAnswer,
 };
 
 /// Output of a command that failed.

@@ -1,9 +1,7 @@
 //! Every request gets the same answer in a pipeline as in a unary call.
 
-use quorate_client::pb::{
-    convert::error::to_failure,
-    v1::{self, pipeline_answer::Answer, pipeline_call::Request},
-};
+use quorate_client::pb::v1::{self, pipeline_answer::Answer, pipeline_call::Request};
+use quorate_common::pb::convert::error::to_failure;
 use quorate_types::{Error, KeyRange, Level};
 use tonic::{Response, Status};
 
@@ -151,8 +149,8 @@ async fn a_pipelined_request_fails_with_the_same_error_as_a_unary_call() {
         let expected = error(&status);
         assert_eq!(expected.reason(), reason);
         assert_eq!(failure(Answer::Failure(piped.clone())), expected);
-        let id = quorate_client::pb::convert::error::request_id(
-            &quorate_client::pb::convert::error::status_of_failure(piped.clone()),
+        let id = quorate_common::pb::convert::error::request_id(
+            &quorate_common::pb::convert::error::status_of_failure(piped.clone()),
         );
         let id = id.expect("its id");
         assert!(id.ends_with("/0"), "{id}: the stream's id must be followed by the call's");

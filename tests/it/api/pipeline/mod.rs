@@ -8,10 +8,8 @@ mod streams;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_client::pb::{
-    convert::{self, RequestKind},
-    v1::{self, pipeline_answer::Answer, pipeline_call::Request},
-};
+use quorate_client::pb::v1::{self, pipeline_answer::Answer, pipeline_call::Request};
+use quorate_common::pb::convert::{self, RequestKind};
 use quorate_types::{Consistency, Error, KeyRange, Level, Range};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;

@@ -17,7 +17,7 @@ use quorate::{
     MemberChange, Node, NodeId, Op, Server,
     node::{Disks, FreeSpace, Stores},
 };
-use quorate_client::env::{BoxIo, Env, Listener, Net, Tcp};
+use quorate_common::env::{BoxIo, Env, Listener, Net, Tcp};
 use quorate_store::{
     log::{OpenError, Owner, RaftLog},
     storage::Generations,

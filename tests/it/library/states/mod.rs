@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use quorate::{AuthApi, AuthChange, Client, Error, LogStoreKind, Node};
-use quorate_client::env::Env;
+use quorate_common::env::Env;
+use quorate_types::ErrorClass;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use prost_reflect::DescriptorPool;
-use quorate_client::pb::DESCRIPTORS;
+use quorate_common::pb::DESCRIPTORS;
 use serde_json::Value;
 
 const CONFIG: &str = include_str!("../../../../proto/service_config.json");

@@ -59,7 +59,7 @@ async fn outage_in_the_queue(begin_outage: fn(&mut Cluster)) {
     };
     let (locked, _) =
         tokio::join!(on_time("the client", wait, client.lock(NAME).wait(wait).into_future()), commands);
-    assert_eq!(locked.err(), Some(Error::deadline(quorate::recipes::lock::THE_LOCK)));
+    assert_eq!(locked.err(), Some(Error::deadline(quorate_types::phrases::THE_LOCK)));
 }
 
 #[tokio::test]

@@ -122,7 +122,7 @@ async fn take_turns(client: Client, seen: Arc<Seen>, wanted: usize) {
 }
 
 fn is_forgotten(error: &Error) -> bool {
-    matches!(error, Error::Deadline { waiting_for, .. } if waiting_for == quorate_client::recipes::lock::THE_LOCK)
+    matches!(error, Error::Deadline { waiting_for, .. } if waiting_for == quorate_types::phrases::THE_LOCK)
 }
 
 /// Takes one turn with the lock: writes under its guard, and checks that no other client holds the

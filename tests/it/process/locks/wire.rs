@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use quorate_client::pb::{
-    convert::{RequestKind, from_status},
-    v1::{
-        self, election_client::ElectionClient, lease_client::LeaseClient, lock_acquire_response::Progress,
-        lock_client::LockClient, session_client::SessionClient,
-    },
+use quorate_client::pb::v1::{
+    self, election_client::ElectionClient, lease_client::LeaseClient, lock_acquire_response::Progress,
+    lock_client::LockClient, session_client::SessionClient,
 };
+use quorate_common::pb::convert::{RequestKind, from_status};
 use quorate_types::Error;
 use tonic::{Request, Status, transport::Channel};
 

@@ -4,13 +4,11 @@ use std::{any::Any, ops::Range};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use quorate::{Access, AuthApi, AuthChange, Error, Permission, Txn, Watch};
-use quorate_client::pb::{
-    convert::{RequestKind, from_status},
-    v1::{
-        self, lease_client::LeaseClient, lock_client::LockClient, session_client::SessionClient,
-        watch_client::WatchClient,
-    },
+use quorate_client::pb::v1::{
+    self, lease_client::LeaseClient, lock_client::LockClient, session_client::SessionClient,
+    watch_client::WatchClient,
 };
+use quorate_common::pb::convert::{RequestKind, from_status};
 
 use super::*;
 use crate::support::{NEVER, cluster::Cluster, load::connect, node::NodeClient};
@@ -177,7 +175,7 @@ async fn open_watches(node: &NodeClient) -> Full {
     loop {
         let response = responses.message().await.unwrap().unwrap();
         if let Some(detail) = response.cancel {
-            let error = quorate_client::pb::convert::error::from_detail(detail, &response.cancel_message);
+            let error = quorate_common::pb::convert::error::from_detail(detail, &response.cancel_message);
             return Full { error, _open: Box::new(responses) };
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate::{ClientBuilder, Error};
-use quorate_client::env::CONNECT_TIMEOUT;
+use quorate_common::env::CONNECT_TIMEOUT;
 
 use super::{
     name_server::{NameServer, Zone, host_names, srv},

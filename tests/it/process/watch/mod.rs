@@ -23,12 +23,10 @@ use futures::StreamExt;
 use quorate_client::{
     Client,
     api::WatchApi,
-    pb::{
-        convert::{RequestKind, from_status},
-        v1::{self, election_client::ElectionClient, watch_client::WatchClient},
-    },
+    pb::v1::{self, election_client::ElectionClient, watch_client::WatchClient},
     recipes::{LockOptions, Recipes},
 };
+use quorate_common::pb::convert::{RequestKind, from_status};
 use quorate_types::{KeyRange, NodeId, Watch, WatchUpdate};
 use tokio::sync::mpsc;
 

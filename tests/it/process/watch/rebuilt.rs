@@ -4,10 +4,8 @@ use std::fs;
 
 use futures::TryStreamExt;
 use quorate::{Error, KeyRange, WatchUpdate};
-use quorate_client::pb::{
-    metadata::CLUSTER_ID,
-    v1::{self, watch_client::WatchClient},
-};
+use quorate_client::pb::v1::{self, watch_client::WatchClient};
+use quorate_common::pb::metadata::CLUSTER_ID;
 use tokio::time::timeout;
 
 use crate::support::{

@@ -10,7 +10,7 @@ use openraft::{
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
 };
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_config::Config;
 use quorate_raft::{
     network::{Network, PeerNetwork},

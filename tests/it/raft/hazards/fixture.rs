@@ -10,7 +10,7 @@ use openraft::{
     raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
     storage::{IOFlushed, RaftLogStorage},
 };
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_config::{Config, MemberAddr};
 use quorate_raft::{
     health::Health,

@@ -9,8 +9,8 @@ use std::{
 
 use futures::stream::{self, BoxStream};
 use quorate::Config;
-use quorate_client::env::Env;
 use quorate_client::pb::v1;
+use quorate_common::env::Env;
 use quorate_raft::{
     envelope::Envelope,
     peer_clients::PeerClients,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
-use quorate_client::{env::Env, pb::convert::to_status};
+use quorate_common::{env::Env, pb::convert::to_status};
 use quorate_raft::{
     peer_clients::{PeerClient, PeerClients, ReadIndexStream},
     wire::{self as pb, peer_server::PeerServer},

@@ -11,7 +11,7 @@ use openraft::{
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::SnapshotResponse,
 };
-use quorate_client::env::Env;
+use quorate_common::env::Env;
 use quorate_raft::{
     network::Network,
     peer_clients::PeerClients,

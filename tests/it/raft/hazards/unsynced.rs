@@ -10,10 +10,8 @@ use openraft::{
     raft::AppendEntriesRequest,
     storage::{IOFlushed, RaftLogStorage, RaftStateMachine},
 };
-use quorate_client::{
-    env::Env,
-    pb::v1::{ChangeMembersRequest, ChangeMembersResponse},
-};
+use quorate_client::pb::v1::{ChangeMembersRequest, ChangeMembersResponse};
+use quorate_common::env::Env;
 use quorate_raft::{
     envelope::Envelope,
     log_store::LogStore,

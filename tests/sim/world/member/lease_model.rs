@@ -8,7 +8,7 @@ use std::{
 };
 
 use quorate::Node;
-use quorate_client::env::{Clock, Moment};
+use quorate_common::env::{Clock, Moment};
 use quorate_model as model;
 use quorate_raft::read_lease::{Event, Lease, LeaseOrigin, Position};
 

@@ -14,7 +14,7 @@ use std::{
 };
 
 use quorate::{Config, Node, server};
-use quorate_client::env::{self, Env, Net, pausable};
+use quorate_common::env::{self, Env, Net, pausable};
 use quorate_config::MemberAddr;
 use quorate_store::log::RaftLog;
 use quorate_types::{CallOptions, Error, LogId, MemberChange, MemberRole};

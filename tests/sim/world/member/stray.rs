@@ -4,7 +4,8 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate::{Config, Node, server};
-use quorate_client::{api::KvApi, env::Net};
+use quorate_client::api::KvApi;
+use quorate_common::env::Net;
 use quorate_config::MemberAddr;
 use quorate_types::{CallOptions, Error, KeyRange, Level, Range};
 use tokio::time::{sleep, timeout};

@@ -9,7 +9,7 @@ use axum::{
     },
 };
 use futures::{Stream, StreamExt};
-use quorate_types::{Error, json};
+use quorate_types::{Error, ErrorClass, json};
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 

@@ -15,15 +15,12 @@ use futures::{
     StreamExt,
     stream::{self, BoxStream, Empty},
 };
-use quorate_client::{
+use quorate_client::pb::v1::{
+    self, cluster_server::ClusterServer, kv_server::KvServer, pipeline_answer::Answer, pipeline_call as call,
+};
+use quorate_common::{
     env::{Net, Tcp},
-    pb::{
-        convert,
-        v1::{
-            self, cluster_server::ClusterServer, kv_server::KvServer, pipeline_answer::Answer,
-            pipeline_call as call,
-        },
-    },
+    pb::convert,
 };
 use quorate_types::{Evidence, KeyRange, Level, Mechanism, MemberRole, Waited};
 use tonic::{Request, Response, Status, Streaming, transport::Server};

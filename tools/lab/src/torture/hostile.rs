@@ -15,10 +15,8 @@ use h2::{
 };
 use http::Request;
 use prost::Message;
-use quorate_client::{
-    env::BoxIo,
-    pb::v1::{self, keys::Of, pipeline_call, watch_request},
-};
+use quorate_client::pb::v1::{self, keys::Of, pipeline_call, watch_request};
+use quorate_common::env::BoxIo;
 use tokio::{
     net::TcpStream,
     time::{sleep, timeout},

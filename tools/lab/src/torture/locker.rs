@@ -9,13 +9,15 @@ use http::uri::PathAndQuery;
 use quorate_client::{
     Client,
     api::AuthApi,
+    pb::v1::{self, lock_acquire_response::Progress, lock_client::LockClient},
+    recipes::lock,
+};
+use quorate_common::{
     env::Net,
     pb::{
         convert::{RequestKind, from_status, required},
         metadata::AUTHORIZATION,
-        v1::{self, lock_acquire_response::Progress, lock_client::LockClient},
     },
-    recipes::lock,
 };
 use quorate_etcd_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use quorate_types::{

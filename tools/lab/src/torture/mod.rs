@@ -59,8 +59,8 @@ pub(crate) use self::{
     workload::Part,
 };
 use quorate_check::Standard;
-use quorate_client::{
-    Credentials, TlsFiles,
+use quorate_client::{Credentials, TlsFiles};
+use quorate_common::{
     env::{Net, Tcp},
     tls::TlsNet,
 };

@@ -6,8 +6,9 @@ use std::{
 };
 
 use futures::{FutureExt, future::BoxFuture};
-use quorate_client::{ClientBuilder, Credentials, TlsFiles, env::random};
+use quorate_client::{ClientBuilder, Credentials, TlsFiles};
 use quorate_commands::launcher::Group;
+use quorate_common::env::random;
 use quorate_types::{Error, KeyRange, ROOT};
 use tokio::{
     sync::Mutex,

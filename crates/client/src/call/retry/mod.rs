@@ -14,9 +14,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_types::{Error, mutant::Mutant};
-
-use crate::pb::convert::RequestKind;
+use quorate_common::pb::convert::RequestKind;
+use quorate_types::{Error, ErrorClass, mutant::Mutant};
 
 /// The first pause. It doubles with each retry.
 const PAUSE_MIN: Duration = Duration::from_millis(20);

@@ -1,3 +1,5 @@
+use quorate_types::ErrorClass;
+
 use super::*;
 
 fn connection(maybe_committed: bool) -> Error {

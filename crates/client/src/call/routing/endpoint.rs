@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
+use quorate_common::env::LOOKUP_UNFINISHED;
 use quorate_types::{Error, NodeId};
 use tokio::time::Instant;
 
@@ -9,7 +10,6 @@ use super::state::{EndpointState, Observation};
 use crate::{
     call::{breaker::Breaker, pace::Work},
     connection::{Connection, dial::Dial, not_connected},
-    env::LOOKUP_UNFINISHED,
 };
 
 /// Whether an address is among those that calls are routed to, and why.

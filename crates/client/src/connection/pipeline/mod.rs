@@ -17,6 +17,7 @@ use std::{
 
 use parking_lot::Mutex;
 use prost::Message;
+use quorate_common::pb::{convert::to_status, large::AnswerSize, metadata::REQUEST_ID};
 use quorate_types::{ClusterId, Error};
 use tokio::{runtime::Handle, time::Instant};
 use tonic::{Request, Response, Status, transport::Channel};
@@ -26,12 +27,7 @@ use super::{
     services,
     token::{Token, request_with},
 };
-use crate::pb::{
-    convert::to_status,
-    large::AnswerSize,
-    metadata::REQUEST_ID,
-    v1::{self, kv_client::KvClient, pipeline_answer::Answer, pipeline_call},
-};
+use crate::pb::v1::{self, kv_client::KvClient, pipeline_answer::Answer, pipeline_call};
 
 /// Requests larger than this are sent as separate calls: they would delay the others and save
 /// little.

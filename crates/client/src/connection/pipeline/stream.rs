@@ -16,15 +16,13 @@ use std::{
 
 use parking_lot::Mutex;
 use prost::Message;
+use quorate_common::pb::convert::error::status_of_failure;
 use tokio::{runtime::Handle, sync::oneshot, task::AbortHandle, time::sleep};
 use tonic::{Code, Request, Status, transport::Channel};
 
 use crate::{
     connection::services,
-    pb::{
-        convert::error::status_of_failure,
-        v1::{self, pipeline_answer::Answer},
-    },
+    pb::v1::{self, pipeline_answer::Answer},
 };
 
 /// The maximum size of the calls in one message. Every member accepts this size, even with the

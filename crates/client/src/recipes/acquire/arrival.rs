@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use quorate_types::{
-    Acquire, CallOptions, Error, Grant, Granted, LeaseId, LockKey, Op, Put, Txn, TxnResult, WriteAnswer,
+    Acquire, CallOptions, Error, ErrorClass, Grant, Granted, LeaseId, LockKey, Op, Put, Txn, TxnResult,
+    WriteAnswer,
 };
 use tokio::task::coop::consume_budget;
 

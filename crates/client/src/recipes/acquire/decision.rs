@@ -1,8 +1,6 @@
 //! Decides whether a wait for a lock continues. Nothing here reads a clock or sends a request.
 
-use quorate_types::{Alarm, Error, Limit};
-
-use crate::recipes::lock::THE_LOCK;
+use quorate_types::{Alarm, Error, ErrorClass, Limit, phrases::THE_LOCK};
 
 /// Determines the errors after which a wait for a lock tries again. An outage that begins while the caller is queued
 /// never ends the wait.

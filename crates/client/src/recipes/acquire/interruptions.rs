@@ -1,6 +1,6 @@
 //! Reports an interruption of a wait once when it begins, and once when it ends.
 
-use quorate_types::{Error, LockProgress};
+use quorate_types::{Error, ErrorClass, LockProgress};
 
 /// Remembers what has interrupted a wait, so that the same cause is not reported at every retry.
 #[derive(Debug, Default)]

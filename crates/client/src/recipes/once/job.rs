@@ -10,7 +10,6 @@ use super::period::Period;
 const NAME_BYTES_MAX: usize = 128;
 
 /// A job of a lock. Two jobs are the same if they have the same period and the same name, which may be empty.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Job {
     pub(super) period: Period,
@@ -32,10 +31,12 @@ impl Job {
         Ok(Job { name: name.to_owned(), ..self })
     }
 
+    /// The name that the caller gave the job.
     pub fn name(&self) -> Option<&str> {
         Some(self.name.as_str()).filter(|name| !name.is_empty())
     }
 
+    /// How often the job runs.
     pub fn period(&self) -> Duration {
         self.period.duration()
     }

@@ -40,7 +40,6 @@ impl fmt::Display for RunState {
 }
 
 /// The last success of a job.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Success {
     /// The job that has succeeded. `None` if an earlier release has recorded the success.
@@ -52,6 +51,7 @@ pub struct Success {
 }
 
 impl Success {
+    /// When the run was due.
     pub fn due(&self) -> SystemTime {
         self.due.system_time()
     }
@@ -106,17 +106,6 @@ impl LastRun {
     /// When the last successful run of the same job was due. That may have been an earlier run than this one.
     pub fn last_success(&self) -> Option<SystemTime> {
         self.success_of(self.job.as_ref()).map(Success::due)
-    }
-
-    /// The job that has run. `None` if an earlier release has run it.
-    #[doc(hidden)]
-    pub fn job(&self) -> Option<&Job> {
-        self.job.as_ref()
-    }
-
-    #[doc(hidden)]
-    pub fn successes(&self) -> &[Success] {
-        &self.successes
     }
 
     /// Returns the job's own last success, or else that of an unknown job, which is always the older one.
@@ -223,6 +212,24 @@ impl LastRun {
             command: field("command").and_then(|checksum| u32::from_str_radix(checksum, 16).ok()),
             successes,
         })
+    }
+}
+
+/// Whether a pair is the record of a run, and not an application's data.
+pub fn is_record(key: &[u8], value: &Bytes) -> bool {
+    key.ends_with(super::KEY_SUFFIX) && LastRun::decode(value).is_some()
+}
+
+// For `quorate lock`, which prints the record.
+#[doc(hidden)]
+impl LastRun {
+    /// The job that has run. `None` if an earlier release has run it.
+    pub fn job(&self) -> Option<&Job> {
+        self.job.as_ref()
+    }
+
+    pub fn successes(&self) -> &[Success] {
+        &self.successes
     }
 }
 

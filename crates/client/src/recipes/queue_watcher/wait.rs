@@ -2,17 +2,14 @@
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
+use quorate_common::env::{Env, Moment};
 use quorate_types::{
-    CallOptions, Error, Header, KeyRange, Level, LockKey, Range, Revision, WatchEvent, WatchUpdate,
-    mutant::Mutant,
+    CallOptions, Error, ErrorClass, Header, KeyRange, Level, LockKey, Range, Revision, WatchEvent,
+    WatchUpdate, mutant::Mutant,
 };
 use tokio::time::{Duration, Instant, sleep_until, timeout_at};
 
-use crate::{
-    api::WatchStream,
-    backend::SharedBackend,
-    env::{Env, Moment},
-};
+use crate::{api::WatchStream, backend::SharedBackend};
 
 /// The base interval at which a waiter rereads the queue. Waiters poll because a partitioned member cannot
 /// notify its watchers. A waiter with n entries ahead polls every n + 1 intervals, so those near the front

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
+use quorate_common::env::{Clock, Env, Moment, Tcp};
 use quorate_types::*;
 use tokio::{
     sync::Notify,
@@ -14,7 +15,6 @@ use tokio::{
 use crate::{
     ScanAnswer, WatchStream,
     backend::{Backend, Reply},
-    env::{Clock, Env, Moment, Tcp},
 };
 
 const ROUND_TRIP: Duration = Duration::from_millis(10);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_types::{Alarm, Error};
+use quorate_types::{Alarm, Error, ErrorClass};
 
 use crate::call::retry::{Kind, Retry, decide};
 

@@ -3,7 +3,7 @@
 
 use std::{cell::Cell, fmt::Display, time::Duration};
 
-use quorate_types::{Error, Limit};
+use quorate_types::{Error, ErrorClass, Limit};
 use tokio::time::Instant;
 
 use crate::{Failure, interrupt::Interrupt, note, progress::Progress};

@@ -21,7 +21,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_client::env::random;
+use quorate_common::env::random;
 use quorate_types::NodeId;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},

@@ -25,11 +25,8 @@ use std::{
 
 use clap::ValueEnum;
 use nix::unistd::close;
-use quorate_client::{
-    Client,
-    env::{Clock, Moment, SystemClock},
-    recipes::LockGuard,
-};
+use quorate_client::{Client, recipes::LockGuard};
+use quorate_common::env::{Clock, Moment, SystemClock};
 use quorate_platform::{Process, descriptor_path, this_program};
 use rustix::{
     io::{FdFlags, fcntl_setfd, ioctl_fionread},

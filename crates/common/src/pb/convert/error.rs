@@ -10,7 +10,7 @@ use std::{error::Error as _, time::Duration};
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_types::{Alarm, Error, Refusal, error::LeaderHint};
+use quorate_types::{Alarm, Error, ErrorClass, Refusal, error::LeaderHint};
 use tonic::{Code, ConnectError, Status, TimeoutExpired};
 
 use super::{RequestKind, millis_ceil, millis_floor};

@@ -5,12 +5,10 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use http::{HeaderValue, header::AUTHORIZATION};
 use prost::Message;
-use quorate_client::{
+use quorate_client::pb::v1::{self, kv_client::KvClient, pipeline_answer::Answer, pipeline_call::Request};
+use quorate_common::{
     env::{Net, Tcp},
-    pb::{
-        convert::{self, RequestKind},
-        v1::{self, kv_client::KvClient, pipeline_answer::Answer, pipeline_call::Request},
-    },
+    pb::convert::{self, RequestKind},
 };
 use quorate_types::{KeyRange, Range};
 use tokio::{sync::mpsc, time::timeout};

@@ -4,10 +4,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate_client::pb::{
-    convert::{self, RequestKind},
-    v1,
-};
+use quorate_client::pb::v1;
+use quorate_common::pb::convert::{self, RequestKind};
 use quorate_types::{Consistency, KeyRange, Range, Secret, Txn};
 use tonic::Status;
 

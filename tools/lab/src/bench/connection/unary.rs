@@ -22,7 +22,7 @@ use http::{
     uri::Authority,
 };
 use prost::Message;
-use quorate_client::env::{CONNECT_TIMEOUT, Net, Tcp};
+use quorate_common::env::{CONNECT_TIMEOUT, Net, Tcp};
 use quorate_types::Secret;
 use tokio::{sync::Mutex, time::timeout};
 use tonic::Status;

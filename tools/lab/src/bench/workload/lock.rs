@@ -25,7 +25,7 @@ impl Lock {
     /// The names are unique to this run, because the waiters of an earlier run would block the locks until their
     /// leases expired.
     pub fn several(count: u32) -> Vec<Lock> {
-        let run = quorate_client::env::random();
+        let run = quorate_common::env::random();
         (0..count)
             .map(|number| Lock { name: format!("bench-{run:x}-{number}"), released: Mutex::new(None) })
             .collect()

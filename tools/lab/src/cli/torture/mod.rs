@@ -17,10 +17,10 @@ use std::{
 };
 
 use clap::{Args, builder::ArgPredicate};
-use quorate_client::env::random;
 use quorate_commands::{
     Failure, GlobalArgs, OutputForm, exit_code, note, output, progress::Progress, signals::Signals,
 };
+use quorate_common::env::random;
 use tokio_util::sync::CancellationToken;
 
 use self::{client::ClientArgs, deployment::DeploymentArgs};

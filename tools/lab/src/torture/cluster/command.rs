@@ -2,8 +2,8 @@
 
 use std::{fs, process::Command};
 
-use quorate_client::env::{CLOCK_VARIABLE, DISK_VARIABLE};
 use quorate_commands::launcher::{Addrs, Bootstrap};
+use quorate_common::env::{CLOCK_VARIABLE, DISK_VARIABLE};
 use quorate_types::NodeId;
 
 use super::{CLOCK_FILE, Cluster, REPLACEABLE, REPLACEMENTS_MAX, unknown};

@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use quorate_client::env::random;
+use quorate_common::env::random;
 use rustix::ioctl::{Opcode, Setter, ioctl, opcode};
 
 use super::SmallDisk;

@@ -13,7 +13,7 @@
 use std::{sync::Arc, time::Duration};
 
 use quorate_check::history::{Action, Nanos, Seen, Text, nanos};
-use quorate_client::env::Net;
+use quorate_common::env::Net;
 use quorate_types::{Error, Guard, Header, Held, LeaseId, Level};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 

@@ -20,6 +20,7 @@ mod watches;
 use std::{collections::BTreeSet, fmt, str::FromStr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
+use quorate_common::env::Net;
 use rand::{SeedableRng, rngs::SmallRng};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -36,7 +37,7 @@ use self::{
 };
 use super::{Store, etcd::EtcdClient, monitor::Monitor, recorder::Recorder};
 use quorate_check::history::{Action, FINAL_READS, Operation, Text, text};
-use quorate_client::{ClientBuilder, Credentials, TlsFiles, env::Net};
+use quorate_client::{ClientBuilder, Credentials, TlsFiles};
 use quorate_types::{Delete, Error, KeyRange, Level};
 
 /// A part of the workload, as chosen with `--workload`.
