@@ -510,7 +510,7 @@ pub struct AppendRequest {
     /// Set if the request only announces a commit. It gets no reply.
     #[prost(bool, tag = "7")]
     pub is_notice: bool,
-    /// Checksums of the leader's log up to `prev`, unless the receiver has acknowledged that entry. Empty before 0.1.5.
+    /// Checksums of the leader's log up to `prev`, unless the receiver has acknowledged that entry.
     #[prost(message, repeated, tag = "8")]
     pub compared: ::prost::alloc::vec::Vec<EntryChecksum>,
 }
@@ -774,10 +774,10 @@ pub struct JoinRequest {
     #[prost(uint64, tag = "7")]
     pub member_id: u64,
     /// Set by a replica with the setting `peers`: the number of its process, as in IdentifyReply. The leader then chooses
-    /// its role, and whom it replaces. Releases before 0.1.3 ignore it.
+    /// its role, and whom it replaces.
     #[prost(uint64, tag = "8")]
     pub process: u64,
-    /// Set with `member_id`: the number of the sender's process. 0 before 0.1.4.
+    /// Set with `member_id`: the number of the sender's process.
     #[prost(uint64, tag = "9")]
     pub announcer: u64,
 }
@@ -836,16 +836,16 @@ pub struct IdentifyReply {
     /// A random number that identifies the process.
     #[prost(uint64, tag = "4")]
     pub process: u64,
-    /// The newest log format that the member supports. Older versions do not set it.
+    /// The newest log format that the member supports.
     #[prost(uint32, tag = "5")]
     pub format: u32,
-    /// The member's own setting. 0 before 0.1.3.
+    /// The member's own setting.
     #[prost(uint64, tag = "6")]
     pub index_bytes_max: u64,
     /// The longest recent wait of the member for a processor. That much of a round trip may not be distance.
     #[prost(uint64, tag = "7")]
     pub lateness_us: u64,
-    /// Whether the member's disk has room for its files to grow and to be rewritten. False before 0.1.3.
+    /// Whether the member's disk has room for its files to grow and to be rewritten.
     #[prost(bool, tag = "8")]
     pub has_disk_room: bool,
     /// The member's setting `peers`, sorted.
@@ -908,7 +908,7 @@ pub struct LeaderLog {
     /// The checksum that was asked for. If that entry has no command, those of earlier entries follow, back to a command.
     #[prost(message, repeated, tag = "5")]
     pub compared: ::prost::alloc::vec::Vec<EntryChecksum>,
-    /// The peer addresses of the voters that follow the leader now, including its own, by id. Empty before 0.1.5.
+    /// The peer addresses of the voters that follow the leader now, including its own, by id.
     #[prost(btree_map = "uint64, string", tag = "6")]
     pub followers: ::prost::alloc::collections::BTreeMap<
         u64,
@@ -1185,7 +1185,7 @@ pub mod peer_client {
             self.inner.streaming(req, path, codec).await
         }
         /// Asks a voter whether it still follows the sender. It answers each request at once, and promises
-        /// nothing. Members before 0.1.4 answer UNIMPLEMENTED.
+        /// nothing.
         pub async fn confirm(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ConfirmRequest>,
@@ -1300,8 +1300,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("quorate.internal.Peer", "Lease"));
             quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
-        /// Returns the receiver's fingerprint for the same position and keys as the sender's. Members before
-        /// 0.1.2 answer UNIMPLEMENTED.
+        /// Returns the receiver's fingerprint for the same position and keys as the sender's.
         pub async fn compare_state(
             &mut self,
             request: impl tonic::IntoRequest<super::CompareRequest>,
@@ -1374,8 +1373,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("quorate.internal.Peer", "ChangeMembers"));
             quorate_common::pb::unary::call(&mut self.inner, req, path, codec).await
         }
-        /// Returns the process that the receiver finds at a member's address. Members before 0.1.3 answer
-        /// UNIMPLEMENTED.
+        /// Returns the process that the receiver finds at a member's address.
         pub async fn locate(
             &mut self,
             request: impl tonic::IntoRequest<super::LocateRequest>,
@@ -1503,7 +1501,7 @@ pub mod peer_server {
             + std::marker::Send
             + 'static;
         /// Asks a voter whether it still follows the sender. It answers each request at once, and promises
-        /// nothing. Members before 0.1.4 answer UNIMPLEMENTED.
+        /// nothing.
         async fn confirm(
             &self,
             request: tonic::Request<tonic::Streaming<super::ConfirmRequest>>,
@@ -1530,8 +1528,7 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::LeaseRequest>,
         ) -> std::result::Result<tonic::Response<super::LeaseReply>, tonic::Status>;
-        /// Returns the receiver's fingerprint for the same position and keys as the sender's. Members before
-        /// 0.1.2 answer UNIMPLEMENTED.
+        /// Returns the receiver's fingerprint for the same position and keys as the sender's.
         async fn compare_state(
             &self,
             request: tonic::Request<super::CompareRequest>,
@@ -1551,8 +1548,7 @@ pub mod peer_server {
             tonic::Response<::quorate_common::pb::v1::ChangeMembersResponse>,
             tonic::Status,
         >;
-        /// Returns the process that the receiver finds at a member's address. Members before 0.1.3 answer
-        /// UNIMPLEMENTED.
+        /// Returns the process that the receiver finds at a member's address.
         async fn locate(
             &self,
             request: tonic::Request<super::LocateRequest>,
