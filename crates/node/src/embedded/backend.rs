@@ -69,7 +69,7 @@ impl Backend for Embedded {
     }
 
     fn keep_alive(&self, lease: LeaseId, options: CallOptions) -> Reply<'_, KeptAlive> {
-        self.call_on(self.reader(), options, move |node, options| node.keep_alive(lease, options))
+        self.reader().call(options, move |node, options| node.keep_alive(lease, options))
     }
 
     fn time_to_live(
@@ -78,9 +78,7 @@ impl Backend for Embedded {
         after: Option<Bytes>,
         options: CallOptions,
     ) -> Reply<'_, LeaseInfo> {
-        self.call_on(self.reader(), options, move |node, options| {
-            node.time_to_live(lease, after.clone(), options)
-        })
+        self.reader().call(options, move |node, options| node.time_to_live(lease, after.clone(), options))
     }
 
     fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> Reply<'_, LeaseList> {

@@ -3,7 +3,7 @@
 //!
 //! | the program needs | module |
 //! |---|---|
-//! | calls that wait through a start or an outage | `retry`, which has the only loop, and `leader_probe` |
+//! | calls that wait through a start or an outage | `retry`, whose one loop serves all requests, and `leader_probe` |
 //! | writes that are applied once | `session` |
 //! | gets that cost no task | `get` |
 //! | a fair share of a contended key | `contention` |
@@ -99,8 +99,8 @@ impl Embedded {
         &self.node.inner.program
     }
 
-    fn reader(&self) -> Node {
-        Node { patience: READ_PATIENCE, ..self.node.clone() }
+    fn reader(&self) -> Embedded {
+        Embedded { node: Node { patience: READ_PATIENCE, ..self.node.clone() } }
     }
 
     /// Runs a call in a task, so that it goes on while the program does not poll it. If the member ends meanwhile, the error

@@ -38,7 +38,10 @@ impl Embedded {
         options: CallOptions,
         attempt: impl Fn(&Node, CallOptions) -> Reply<'_, T> + Send + Sync + 'static,
     ) -> Reply<'static, T> {
-        self.call_on(self.node.clone(), options, attempt)
+        self.in_task(|embedded| async move {
+            let (node, call) = (&embedded.node, embedded.node.enter(options).await?);
+            Ok(embedded.retry(Kind::Other, &call, || attempt(node, call.step_options())).await?.output)
+        })
     }
 
     /// Makes a call in a task, without a retry.
@@ -49,18 +52,6 @@ impl Embedded {
         self.in_task(|embedded| async move { call(&embedded.node).await })
     }
 
-    pub(super) fn call_on<T: Send + 'static>(
-        &self,
-        node: Node,
-        options: CallOptions,
-        attempt: impl Fn(&Node, CallOptions) -> Reply<'_, T> + Send + Sync + 'static,
-    ) -> Reply<'static, T> {
-        self.in_task(|embedded| async move {
-            let call = node.enter(options).await?;
-            Ok(embedded.retry(Kind::Other, &call, || attempt(&node, call.step_options())).await?.output)
-        })
-    }
-
     /// Like [`Embedded::call`], for a call that proves `consistency`.
     pub fn read<T: Send + 'static>(
         &self,
@@ -68,8 +59,8 @@ impl Embedded {
         options: CallOptions,
         attempt: impl Fn(&Node, CallOptions) -> Reply<'_, T> + Send + Sync + 'static,
     ) -> Reply<'static, T> {
-        self.in_task(move |embedded| async move {
-            let node = &embedded.reader();
+        self.reader().in_task(move |embedded| async move {
+            let node = &embedded.node;
             let (call, attempt) = (&node.enter(options).await?, &attempt);
 
             // An attempt holds a permit, so in an outage a proof without one goes first. That proof writes nothing.
