@@ -78,10 +78,13 @@ impl Node {
             Ok(node)
         })
     }
+}
 
+// For the tests and the simulator.
+#[doc(hidden)]
+impl Node {
     /// Starts a member with injected storage, clock, network and source of random numbers. Its
     /// identity and snapshots are always files in the data directory.
-    #[doc(hidden)]
     pub fn start_on(
         stores: Arc<dyn Stores>,
         env: Env,
@@ -90,6 +93,11 @@ impl Node {
         let starting =
             quorate_node::Node::start_on(stores, env, config.with_absolute_paths(), CancellationToken::new());
         starting.map_ok(Node::new).err_into().boxed()
+    }
+
+    /// Returns the member itself, which has the simulator's hooks.
+    pub fn member(&self) -> &quorate_node::Node {
+        &self.inner
     }
 }
 

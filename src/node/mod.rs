@@ -6,7 +6,6 @@
 mod begin;
 mod cluster;
 mod data;
-mod hooks;
 mod metrics;
 mod probes;
 mod scoped;

@@ -80,5 +80,5 @@ pub async fn start_nodes(env: &Env, configs: impl Iterator<Item = Config>) -> Ve
 
 /// Makes the founder of a new cluster campaign, unless it leads. Its first campaign can come before its peers run.
 pub async fn elect(founder: &Node) {
-    founder.campaign_without_pre_vote().await;
+    founder.member().campaign_without_pre_vote().await;
 }

@@ -206,7 +206,7 @@ impl Nemesis {
 
     fn starve(&self, id: u64, by: Duration) {
         if let Some(node) = self.world.member(id).node() {
-            node.simulate_starvation(by);
+            node.member().simulate_starvation(by);
         }
     }
 

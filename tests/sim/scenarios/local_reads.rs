@@ -151,7 +151,7 @@ impl Challenge {
 /// Starts an election at once. In a real cluster, that takes a pre-vote that was granted just before the leader was
 /// heard from again.
 fn campaign(stage: &Stage, id: u64) {
-    stage.member(id).spawn(|node| async move { node.campaign_without_pre_vote().await });
+    stage.member(id).spawn(|node| async move { node.member().campaign_without_pre_vote().await });
 }
 
 /// The leader votes for its successor, and hears nothing from it afterwards.

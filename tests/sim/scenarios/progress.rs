@@ -78,7 +78,7 @@ async fn sick_leader(stage: Arc<Stage>, how: Sick) {
         match how {
             Sick::Hung => member.disk.hang(true),
             Sick::Slow => member.disk.stall(ms(300)),
-            Sick::Starved => member.node().expect("the leader runs").simulate_starvation(ms(100)),
+            Sick::Starved => member.node().expect("the leader runs").member().simulate_starvation(ms(100)),
         }
         write_until(&stage, leader, now() + RECOVERY_MAX / 2).await;
         expect_service(stage.world(), &client, Lag::default(), until).await;

@@ -69,7 +69,7 @@ pub(crate) async fn lead<A: Api, T, E: WorkError, W: Future<Output = Result<T, E
     }
 }
 
-/// Acquires a lock like [`Recipes::lock_until`](super::Recipes::lock_until), but starts over after each error that can heal. `report`
+/// Acquires a lock, and starts over after each error that can heal. `report`
 /// receives those errors, and the progress in the queue. `options.wait` limits all attempts together.
 ///
 /// # Errors

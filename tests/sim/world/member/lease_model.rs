@@ -29,7 +29,7 @@ pub fn follow(member: &Arc<Member>, node: &Node) {
     let grant_share = 1.0 - node.config().clock_drift_max;
     let replay = Replay { leases: model::Leases::default(), at: member.clock.now(), grant_share };
     let (replay, member) = (Mutex::new(Some(replay)), Arc::downgrade(member));
-    node.observe_read_leases(Box::new(move |event| {
+    node.member().observe_read_leases(Box::new(move |event| {
         let Some(member) = member.upgrade() else { return };
         let Some(world) = member.world() else { return };
         if let Some(cell) = coverage(event) {

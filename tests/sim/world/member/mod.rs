@@ -9,7 +9,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     path::{Path, PathBuf},
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak, atomic::Ordering},
     time::Duration,
 };
 
@@ -613,7 +613,7 @@ async fn observe(member: Arc<Member>, node: Node) {
             ));
         }
         // No simulated store is large enough for its history to fill a disk, and no scenario fills an index with history.
-        if node.early_compactions() > 0 {
+        if node.member().measures().early_compactions.load(Ordering::Relaxed) > 0 {
             world.trace.violation(format!("remedies: n{} has discarded history without need", member.id));
         }
         let term = std::mem::replace(&mut member.state().term, status.header.term);
