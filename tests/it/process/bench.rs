@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::support::{
     cli::{self, Done},
-    cluster::Cluster,
+    cluster::{Cluster, Spec},
 };
 
 /// The fields of the JSON report that scripts rely on.
@@ -101,6 +101,14 @@ async fn writes_locks_renewals_and_watches_go_through_followers_in_etcds_api() {
         assert_eq!(report["route"], "follower", "{report}");
         assert_eq!(report["errors"], serde_json::json!({}), "{report}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_heading_names_the_level_and_the_route() {
+    let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    let line = "bench get --consistency eventual --route 1 --clients 2 --keys 1 --duration 300ms --warmup 0s";
+    let text = cluster.cli(&line.split(' ').collect::<Vec<_>>());
+    assert!(text.stdout.starts_with("get, eventual, route 1, 2 clients"), "{text:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

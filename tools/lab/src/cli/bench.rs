@@ -293,14 +293,15 @@ fn print(report: &Report, baseline: Option<&Baseline>, out: &mut dyn Write) -> i
     writeln!(out, "{}", output::table(head, rows.into_iter()))
 }
 
-/// Describes the load for a heading: `lock, 8 locks, 64 clients`.
+/// Describes the load for a heading: `lock, 8 locks, 64 clients` or `get, lease, route any, 64 clients`.
 fn load_of(report: &Report) -> String {
-    let Report { workload, clients, locks, .. } = report;
-    match locks {
-        None => format!("{workload}, {clients} clients"),
-        Some(1) => format!("{workload}, 1 lock, {clients} clients"),
-        Some(locks) => format!("{workload}, {locks} locks, {clients} clients"),
-    }
+    let Report { workload, consistency, route, clients, locks, .. } = report;
+    let mut parts = vec![workload.to_string()];
+    parts.extend(consistency.map(str::to_owned));
+    parts.extend(route.as_ref().map(|route| format!("route {route}")));
+    parts.extend(locks.map(|locks| if locks == 1 { "1 lock".to_owned() } else { format!("{locks} locks") }));
+    parts.push(format!("{clients} clients"));
+    parts.join(", ")
 }
 
 /// Returns the rows of the table: a name, and one cell for each run.
