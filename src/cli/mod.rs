@@ -1,8 +1,8 @@
 //! The `quorate` command line.
 //!
 //! `args` and `client_options` parse the arguments. This module holds the commands that need the server code
-//! or local files, one file for each. The client commands are in [`quorate_commands`], and `check`, `torture` and
-//! `bench` are in the crate `quorate-lab`.
+//! or local files, one file for each. The client commands are in [`quorate_commands`], and `check`, `torture`,
+//! `bench` and `contrast` are in the crate `quorate-lab`.
 //!
 //! A failure prints one line on standard error; with `-o json`, it also prints an object on standard output.
 //! [`exit_code`] names the exit codes.
@@ -139,7 +139,11 @@ pub fn run(cli: Cli) -> LocalBoxFuture<'static, ExitCode> {
 }
 
 fn calls_cluster(command: &Command) -> bool {
-    matches!(command, Command::Client(_) | Command::Access(_) | Command::Backup(_))
+    match command {
+        #[cfg(feature = "lab")]
+        Command::Lab(command) => matches!(command, quorate_lab::cli::LabCommand::Contrast(_)),
+        command => matches!(command, Command::Client(_) | Command::Access(_) | Command::Backup(_)),
+    }
 }
 
 async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
@@ -194,6 +198,8 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         Command::Lab(quorate_lab::cli::LabCommand::Bench(args)) if let Some(run) = args.embedded(&global) => {
             bench_embedded::run(run, global.output, out).await
         }
+        #[cfg(feature = "lab")]
+        Command::Lab(command @ quorate_lab::cli::LabCommand::Contrast(_)) => command.run(&global, out).await,
         #[cfg(feature = "lab")]
         Command::Lab(command) => {
             if let Some(filter) = command.log_filter() {

@@ -52,6 +52,7 @@ pub use self::{
         AccessCommand, ClientCommand, GlobalArgs, GuardLockedArgs, MemberCommand, OutputForm,
         RunHealthCheckArgs, RunLockedArgs, parsers::duration,
     },
+    cluster::Survey,
     context::Context,
     credentials::SECRET_VARIABLES,
     failure::Failure,

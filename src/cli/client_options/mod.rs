@@ -25,7 +25,7 @@ fn accepts(command: &str, option: &str) -> bool {
         "check" | "recover" | "reset-root" | "run-locked" | "set-aside" => option == "output",
         "cluster" => option == "output" || for_login,
         "playground" => option == "output",
-        "console" => {
+        "console" | "contrast" => {
             matches!(option, "endpoints" | "cluster_id" | "output" | "timeout") || for_tls || for_login
         }
         "torture" => matches!(option, "endpoints" | "cluster_id" | "output") || for_tls || for_login,

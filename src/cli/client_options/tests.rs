@@ -30,6 +30,8 @@ fn a_command_shows_and_accepts_only_the_options_that_apply_to_it() {
         ("scan", "--max-age", ""),
         ("put", "--endpoints", "--consistency"),
         ("status", "--timeout", "--route"),
+        #[cfg(feature = "lab")]
+        ("contrast", "--cluster-id", "--consistency"),
         ("serve", "--data-dir", "--endpoints"),
         ("cluster start", "--output", "--endpoints"),
         ("completion", "<SHELL>", "--output"),

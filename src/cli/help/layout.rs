@@ -11,7 +11,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Monitor", &["status", "health", "console", "hash"]),
     ("Back up and migrate", &["backup", "restore", "recover", "set-aside", "export", "load", "import"]),
     ("Secure", &["user", "role", "auth", "cert", "reset-root"]),
-    ("Test", &["check", "torture", "bench"]),
+    ("Test", &["contrast", "check", "torture", "bench"]),
     ("Shell", &["completion", "manual"]),
 ];
 

@@ -25,8 +25,13 @@ async fn a_command_never_uses_an_endpoint_of_another_cluster() {
         run(&both, &["lock", "job", "--", "true"]).expect(0);
     }
 
-    for command in [&["get", "k"][..], &["put", "k", "v"], &["lock", "job", "--", "true"], &["bench", "put"]]
-    {
+    for command in [
+        &["get", "k"][..],
+        &["put", "k", "v"],
+        &["lock", "job", "--", "true"],
+        &["bench", "put"],
+        &["contrast"],
+    ] {
         let refused = run(other.client_addr(1), command).expect(3);
         assert!(refused.stderr.contains("wrong cluster"), "{command:?}: {}", refused.stderr);
     }

@@ -9,6 +9,7 @@ mod check;
 mod cli;
 mod cluster_id;
 mod console;
+mod contrast;
 mod copies;
 mod deploy;
 mod disk_space;

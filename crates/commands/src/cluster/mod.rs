@@ -16,7 +16,8 @@ use quorate_client::{self as client, pb::v1};
 use quorate_types::{Error, Header};
 use serde::Serialize;
 
-pub(super) use self::{hash::hash, health::health, liveness::liveness, reach::Survey};
+pub use self::reach::Survey;
+pub(super) use self::{hash::hash, health::health, liveness::liveness};
 use super::{
     Context, Failure,
     args::OutputForm,

@@ -13,7 +13,7 @@ use super::{Answers, why_aside};
 use crate::Context;
 
 /// The statuses of the endpoints and the members.
-pub(crate) struct Survey<'a> {
+pub struct Survey<'a> {
     members: &'a [v1::Member],
     at_endpoints: Answers<v1::StatusResponse>,
     at_advertised: Answers<v1::StatusResponse>,
@@ -46,7 +46,7 @@ impl<'a> Survey<'a> {
 
     /// Returns the answers to show: one for each endpoint that the user has named. The default endpoints are a guess, so
     /// with those there is one for each member, and one for each other process that stands aside.
-    pub fn rows(&self) -> Answers<v1::StatusResponse> {
+    pub(crate) fn rows(&self) -> Answers<v1::StatusResponse> {
         let mut rows: Vec<_> = self.members.iter().filter_map(|member| self.row_of(member)).collect();
         if !self.endpoints_defaulted || rows.is_empty() {
             return self.at_endpoints.clone();

@@ -65,6 +65,7 @@ const LAST: &[&[&str]] = &[
     &["check", "history.jsonl"],
     &["bench", "put", "--duration", "500ms", "--warmup", "0s", "--clients", "1", "--connections", "1"],
     &["bench", "lock", "--duration", "500ms", "--warmup", "0s", "--clients", "1", "--connections", "1"],
+    &["contrast", "--duration", "300ms"],
     &["role", "add", "app"],
     &["role", "grant", "app", "readwrite", "app/", "--prefix"],
     &["role", "get", "app"],

@@ -112,6 +112,7 @@ pub const ROWS: &[(&str, Conduct)] = &[
     ("bench get --clients 1 --connections 1", Fails),
     ("bench get --plain --route 9 --endpoints 127.0.0.1:2,ENDPOINTS", Fails),
     ("bench put --etcd ETCD --duration 1s --warmup 0s --clients 1 --connections 1", Ignores),
+    ("contrast", Fails),
     ("torture --endpoints ENDPOINTS --out UNIQUE", GoesOn),
 ];
 

@@ -19,11 +19,13 @@
 //! - `meter`: CPU time, memory and disk writes of the processes.
 //! - `report`, `page`: the results as JSON and HTML.
 //! - `noop`: a server without a store, to measure the cost of the transport.
+//! - `contrast`: compares the kinds of read, with the same pacing and recording.
 //!
 //! The clients have their own threads, so that the caller's runtime does not influence the result.
 //! Failed operations do not abort a run. They are counted by kind.
 
 mod connection;
+pub(crate) mod contrast;
 mod keys;
 mod meter;
 mod noop;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::{connection::ErrorKind, pace::Window};
 
-const SHARDS: usize = 16;
+const SHARDS_MAX: usize = 16;
 
 /// The range and precision of latencies: 1 µs to two minutes in nanoseconds, with three significant
 /// digits.
@@ -60,10 +60,11 @@ pub(super) struct Recorder {
 }
 
 impl Recorder {
-    pub fn new(window: Window) -> Recorder {
+    /// Creates a recorder for this many concurrent clients.
+    pub fn new(window: Window, clients: usize) -> Recorder {
         let shard =
             || Shard { latencies: latencies(), errors: Errors::new(), recent: latencies(), failed: 0 };
-        Recorder { window, shards: (0..SHARDS).map(|_| Mutex::new(shard())).collect() }
+        Recorder { window, shards: (0..clients.clamp(1, SHARDS_MAX)).map(|_| Mutex::new(shard())).collect() }
     }
 
     /// Records an operation that has just completed. `start` determines whether it falls within the
@@ -71,7 +72,7 @@ impl Recorder {
     pub fn record(&self, client: usize, start: Instant, result: Result<(), ErrorKind>) {
         let nanos = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let is_measured = self.window.measures(start);
-        let shard = &mut *self.shards[client % SHARDS].lock();
+        let shard = &mut *self.shards[client % self.shards.len()].lock();
         match result {
             Ok(()) => {
                 shard.recent.saturating_record(nanos);
@@ -132,7 +133,7 @@ mod tests {
     #[test]
     fn only_operations_that_start_within_the_measurement_window_count() {
         let window = Window::start_now(Duration::from_millis(50), Duration::from_millis(50));
-        let recorder = Recorder::new(window);
+        let recorder = Recorder::new(window, 18);
         recorder.record(0, window.start, Ok(()));
         recorder.record(1, window.measure_from, Ok(()));
         recorder.record(17, window.measure_from, Err(ErrorKind::new("deadline")));
@@ -151,9 +152,9 @@ mod tests {
     #[test]
     fn percentiles_cover_all_shards() {
         let window = Window::start_now(Duration::ZERO, Duration::from_secs(60));
-        let recorder = Recorder::new(window);
+        let recorder = Recorder::new(window, SHARDS_MAX);
         for millis in 1..=1000u64 {
-            let shard = &recorder.shards[millis as usize % SHARDS];
+            let shard = &recorder.shards[millis as usize % SHARDS_MAX];
             shard.lock().latencies.saturating_record(millis * 1_000_000);
         }
         let (latencies, _) = recorder.total();

@@ -3,6 +3,7 @@
 mod bench;
 mod chances;
 mod check;
+mod contrast;
 mod torture;
 mod wrap;
 
@@ -13,7 +14,7 @@ use futures::future::LocalBoxFuture;
 use quorate_commands::{Failure, GlobalArgs};
 
 pub use self::bench::EmbeddedRun;
-use self::{bench::BenchArgs, check::CheckArgs, torture::TortureArgs};
+use self::{bench::BenchArgs, check::CheckArgs, contrast::ContrastArgs, torture::TortureArgs};
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -27,6 +28,9 @@ pub enum LabCommand {
     /// Measure throughput, latency and cost of a cluster under load.
     #[command(after_help = BENCH, args_override_self = true)]
     Bench(Box<BenchArgs>),
+    /// Compare the latency and staleness of the kinds of read.
+    #[command(after_help = CONTRAST)]
+    Contrast(ContrastArgs),
     /// Respond to requests without doing any work, until standard input is closed. Used internally by `bench`.
     #[command(hide = true)]
     NoopServer {
@@ -58,6 +62,7 @@ impl LabCommand {
                 LabCommand::Check(args) => check::check(&args, global, out),
                 LabCommand::Torture(args) => torture::torture(args, global, out).await,
                 LabCommand::Bench(args) => bench::bench(*args, global, out).await,
+                LabCommand::Contrast(args) => contrast::contrast(args, global, out).await,
                 LabCommand::NoopServer { value_size } => bench::serve_noop(value_size, out).await,
             }
         })
@@ -165,6 +170,34 @@ Examples:
   quorate bench get --embedded
   quorate bench put --plain
   quorate bench put --etcd 127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379";
+
+const CONTRAST: &str = "\
+Reads one key in each way while a writer keeps changing it, and prints a row for each kind of read. An answer is \
+stale if it lacks a write that was acknowledged before the read began. Reads are not retried, and --timeout applies to each.
+
+A member that is cut off from the leader gets its own rows, such as `eventual at 3`, which show the reads that it \
+refuses and those that go stale. So does a follower at which a linearizable read fails.
+
+The column ASSUMES:
+  a quorum      a majority of the members must respond
+  clock rates   the members' clocks must run at nearly the same rate
+  a revision    the caller must pass the newest revision that it has seen
+  stale is ok   the caller must accept data of any age
+
+With --all, bounded reads allow an age of 500ms, and session reads pass the revision of the last write.
+
+The command injects no faults, and sends at most about 50 writes per second, and as many reads of each kind to each member. It needs a \
+quorum, and with authentication, readwrite on --prefix. It creates one key with a random name, and removes it at the end, \
+or after Ctrl-C. If the command is killed, the key expires a minute after the run would have ended.
+
+Exit codes: 0 success, also if reads were stale or refused, 1 no read succeeded, 2 usage error, 3 the key could not be \
+written or removed, 5 permission denied, 130 interrupted.
+
+Examples:
+  quorate contrast
+  quorate cluster isolate leader && quorate contrast
+  quorate contrast --all -o json
+  quorate contrast --endpoints db1:7401 --user shop --prefix orders/";
 
 const CHECK: &str = "\
 Reads a history (docs/history-format.md): Quorate's JSON Lines, or the rows of Jepsen, Knossos, Elle \

@@ -54,7 +54,7 @@ impl Shared {
         Shared {
             window,
             pace: Pace::new(window, options.load.rate),
-            recorder: Recorder::new(window),
+            recorder: Recorder::new(window, options.load.clients as usize),
             keys,
             locks: lock::Lock::several(options.data.locks),
             options,
