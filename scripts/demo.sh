@@ -8,6 +8,7 @@ WORK=$(mktemp -d)
 CLUSTER=$WORK/cluster
 KEYS=30
 ROUND_TRIP=40ms
+CONTRAST_TIME=3s
 BASE_PORT=0
 HOLDER=
 BOLD='' DIM='' GREEN='' RED='' PLAIN=''
@@ -100,93 +101,49 @@ start_cluster() {
 
 leader() { q -o json get greeting 2>/dev/null | field leader_id; }
 
-# cost MEMBER LEVEL: prints how long a read waits for other members, according to its evidence. It takes the
-# fastest of three, because the machine may be busy.
-cost() {
-    local waited
-    for _ in 1 2 3; do
-        within 10 "a read at the level $2" save_read "$1" "$2"
-        waited=$(sed -n 's/.*waited quorum \([0-9.]* ms\).*/\1/p' "$WORK/read")
-        echo "${waited:-none}"
-    done | sort -n | sed -n 1p
+# Prints the table of `quorate contrast`, and checks that the three reads that promise current data returned it.
+contrast() {
+    say "\$ quorate contrast --duration $CONTRAST_TIME"
+    q contrast --duration "$CONTRAST_TIME" >"$WORK/contrast" || fail "the reads could not be compared"
+    quote <"$WORK/contrast"
+    if shows '^(linearizable|leader lease|follower) .* [1-9][0-9]* of '; then fail "a current read was stale"; fi
 }
 
-save_read() { q get greeting --route "$1" --consistency "$2" --evidence >"$WORK/read" 2>&1; }
+shows() { grep -qE "$1" "$WORK/contrast"; }
 
-# answer MEMBER LEVEL: prints the value that a member returns, or that it refuses.
-answer() {
-    local code=0
-    q_at "$1" get greeting --route "$1" --consistency "$2" --timeout 1s 2>/dev/null || code=$?
-    if [ "$code" -eq 3 ]; then echo refused; fi
+compare_reads() {
+    step "2. Compare the reads while a writer keeps changing a key"
+    put greeting hello || fail "a healthy cluster refused a write"
+    contrast
+    shows '^linearizable .* 0 of [1-9]' || fail "no linearizable read succeeded"
+    good "no linearizable, leader-lease or follower read was stale"
+    say "The leader-lease and eventual reads are faster, because they wait for no other member."
+    say "A lease read relies on clocks that run at nearly the same rate. See it go stale: make playground, \"A slow clock\"."
 }
 
-answers() { [ "$(answer "$1" "$2")" = "$3" ]; }
-row() { printf '      %-22s %-18s %-16s %s\n' "$@"; }
+compare_in_partition() {
+    local old
+    old=$(leader) || fail "no member reports a leader"
+    step "3. Cut the leader, member $old, off from the others, and compare the reads again"
+    cluster isolate "$old" >/dev/null || fail "member $old could not be cut off"
+    contrast
+    shows "^linearizable at $old +refused" || fail "member $old did not refuse the linearizable reads"
+    shows "^leader lease at $old +refused" || fail "member $old did not refuse the leader-lease reads"
+    shows "^eventual at $old .* [1-9][0-9]* of " || fail "member $old returned no stale data"
+    good "member $old refuses the reads that must be current, and serves eventual reads from its stale copy"
 
-# Cuts a member off that has `hello`, and lets the others write `goodbye`.
-cut_off() {
-    within 10 "member $1 to have the greeting" answers "$1" eventual hello
-    cluster isolate "$1" >/dev/null || fail "member $1 could not be cut off"
     put greeting goodbye || fail "the majority refused a write"
-}
+    q get greeting --route "$old" --consistency eventual --evidence >"$WORK/read" || fail "an eventual read was refused"
+    good "the greeting is now goodbye, but member $old has the old one, and says how old its data may be"
+    quote <"$WORK/read"
 
-heal() {
     cluster heal >/dev/null || fail "the partition could not be healed"
     within 20 "a write after the partition" put greeting hello
 }
 
-# compare NAME COST LEVEL CUT_OFF_MEMBER EXPECTED HEALTHY_MEMBER: reads on both sides of a partition, and prints a row.
-compare() {
-    local name=$1 cost=$2 level=$3 found
-    found=$(answer "$4" "$level")
-    [ "$found" = "$5" ] || fail "the answer to a $name read at member $4 is '$found', and not '$5'"
-    within 10 "a current $name read" answers "$6" "$level" goodbye
-    row "$name" "$cost" "$found" goodbye
-}
-
-compare_at_leader() {
-    local old of_linearizable of_lease
-    old=$(leader) || fail "no member reports a leader"
-    of_linearizable=$(cost "$old" linearizable)
-    of_lease=$(cost "$old" leader-lease)
-
-    cut_off "$old"
-    compare linearizable "$of_linearizable" linearizable "$old" refused "$(leader)"
-    compare "leader lease" "$of_lease" leader-lease "$old" refused "$(leader)"
-    heal
-}
-
-compare_at_follower() {
-    local follower other of_current of_eventual
-    follower=$(($(leader) % 3 + 1))
-    other=$((follower % 3 + 1))
-    of_current=$(cost "$follower" linearizable)
-    of_eventual=$(cost "$follower" eventual)
-
-    cut_off "$follower"
-    compare follower "$of_current" linearizable "$follower" refused "$other"
-    compare "follower, eventual" "$of_eventual" eventual "$follower" hello "$other"
-
-    echo
-    say "A lease read relies on clocks that run at nearly the same rate. See it go stale: make playground, \"A slow clock\"."
-    good "the stale answer says how old it may be"
-    save_read "$follower" eventual || fail "an eventual read was refused"
-    quote <"$WORK/read"
-    heal
-}
-
-compare_reads() {
-    step "2. Cut a member off, change the greeting from hello to goodbye, and compare the reads"
-    put greeting hello || fail "a healthy cluster refused a write"
-    echo
-    row READ "WAIT WHEN HEALTHY" "CUT-OFF MEMBER" "THE OTHERS"
-    compare_at_leader
-    compare_at_follower
-}
-
 fence_holder() {
     local key token refusal
-    step "3. Pause a lock's holder: its late write is fenced off"
+    step "4. Pause a lock's holder: its late write is fenced off"
     "$BIN" --endpoints "$(endpoints)" lock ledger --ttl 3s >"$WORK/holder" 2>/dev/null &
     HOLDER=$!
     within 10 "the lock" test -s "$WORK/holder"
@@ -225,7 +182,7 @@ fail_over() { cluster kill "$FIRST" >/dev/null && first_acknowledged_put; }
 
 kill_leader() {
     local i
-    step "4. Write $KEYS keys, then kill the leader"
+    step "5. Write $KEYS keys, then kill the leader"
     for i in $(seq 1 "$KEYS"); do
         put "demo/$i" "value $i" || fail "a healthy cluster refused write $i"
         echo "demo/$i" >>"$WORK/acknowledged"
@@ -263,7 +220,7 @@ equal_hashes() {
 }
 
 recover() {
-    step "5. Start the killed member again"
+    step "6. Start the killed member again"
     cluster start >/dev/null || fail "member $FIRST did not start"
     check_keys 1 2 3
     within 10 "equal state hashes" equal_hashes
@@ -279,6 +236,7 @@ export QUORATE_BIN
 BIN=$QUORATE_BIN
 start_cluster
 compare_reads
+compare_in_partition
 fence_holder
 kill_leader
 for survivor in 1 2 3; do if [ "$survivor" -ne "$FIRST" ]; then check_keys "$survivor"; fi; done
