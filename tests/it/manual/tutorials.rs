@@ -3,7 +3,7 @@
 //! A command must print the lines that follow it, in order, and may print others. `…` stands for any text. The
 //! times in milliseconds may vary too. The
 //! command must succeed unless its last line is an error. `<!-- test: until CONDITION -->` waits for a background
-//! job, where a reader would take a moment.
+//! job, where a reader would take a moment. `quorate contrast` runs for only a second, and its figures may vary.
 
 use std::{env, fs, process::Command};
 
@@ -35,7 +35,8 @@ impl Step<'_> {
         println!("$ {command}\n{output}");
         let mut lines = output.lines();
         for pattern in shown {
-            let wanted = with_any_time(pattern);
+            let is_table = command.starts_with("quorate contrast");
+            let wanted = if is_table { with_any_figures(pattern) } else { with_any_time(pattern) };
             assert!(lines.any(|line| matches(&wanted, line)), "`{command}` did not print `{pattern}`");
         }
         let shows_error = shown.last().is_some_and(|line| line.starts_with("quorate: "));
@@ -72,6 +73,15 @@ fn with_any_time(pattern: &str) -> String {
     pattern.split_inclusive(" ms").map(open).collect()
 }
 
+/// Keeps only the words of a line from `quorate contrast`. The reason for a refusal may vary too.
+fn with_any_figures(pattern: &str) -> String {
+    let is_figure = |word: &str| {
+        word.starts_with(|c: char| c.is_ascii_digit()) || ["…", "-", "µs", "ms", "s", "s."].contains(&word)
+    };
+    let words = pattern.split_inclusive("refused").next().unwrap_or_default().split_whitespace();
+    words.filter(|word| !is_figure(word)).flat_map(|word| [word, "…"]).collect()
+}
+
 fn matches(pattern: &str, line: &str) -> bool {
     let Some((start, pattern)) = pattern.split_once('…') else { return pattern == line };
     let Some(rest) = line.strip_prefix(start) else { return false };
@@ -104,6 +114,7 @@ impl Drop for Descendants {
 pub async fn follow(tutorial: &str) {
     let base = free_base(&OFFSETS).expect("free ports");
     let page = move_ports(&fs::read_to_string(root().join(tutorial)).unwrap(), base);
+    let page = page.replace("$ quorate contrast", "$ quorate contrast --duration 1s");
     let steps = steps(&page);
     assert!(!steps.is_empty(), "{tutorial} has no commands");
     let script: String =
