@@ -65,6 +65,16 @@ test("a version that was written before a compaction can be restored if it was d
   expect((await cluster.client(["get", "ancient"])).trim()).toBe("kept");
 });
 
+test("on a phone, the history has room for its values", { tag: "@long" }, async ({ page, start, cluster }) => {
+  for (const port of [80, 8080]) await cluster.put(["phone", `listen=localhost:${port}`]);
+  await page.setViewportSize({ width: 360, height: 740 });
+  await page.goto(`${await start("console", "--allow-writes", ...cluster.options).url()}#keys?key=phone`);
+
+  const values = page.locator(".versions td:nth-child(3)");
+  await expect(values).toHaveCount(2);
+  expect(await values.evaluateAll((cells) => cells.map((cell) => cell.scrollWidth - cell.clientWidth))).toEqual([0, 0]);
+});
+
 test("nothing that needs a compacted or a future revision reports an outage", async ({ page, start, cluster }) => {
   for (const value of ["one", "two", "three"]) await cluster.put(["compacted", value]);
   const old = (await cluster.revision()) - 1;

@@ -83,6 +83,47 @@ test("an edit never overwrites a version that its author has not seen", async ({
   await expect(detail).toContainText("This key does not exist");
 });
 
+test("after a conflict, the page shows the other value, and can save over it", async ({ page, start, cluster }) => {
+  await cluster.put(["contested", "first"]);
+  await page.goto(`${await start("console", "--allow-writes", ...cluster.options).url()}#keys?key=contested`);
+  const { detail } = panes(page);
+  const click = (/** @type {string} */ name) => detail.getByRole("button", { name }).click();
+  await click("Edit");
+  await detail.getByRole("textbox", { name: "Value" }).fill("mine");
+
+  for (const theirs of ["theirs", "theirs again"]) {
+    await cluster.put(["contested", theirs]);
+    await click("Save");
+    await expect(detail.locator("form .value")).toHaveText(theirs);
+    expect(String(await cluster.value("contested"))).toBe(theirs);
+  }
+  await click("Save anyway");
+  await expect(detail).toContainText("Saved at revision");
+  expect(String(await cluster.value("contested"))).toBe("mine");
+
+  await click("Delete");
+  await cluster.put(["contested", "wanted"]);
+  await click("Delete this key");
+  await expect(detail.getByRole("alert")).toContainText("The key has changed since you read it");
+  await expect(detail.locator(".value")).toHaveText("wanted");
+});
+
+test("the notice of a change is gone when the next form opens", async ({ page, start, cluster }) => {
+  await cluster.put(["noticed", "first"]);
+  await page.goto(`${await start("console", "--allow-writes", ...cluster.options).url()}#keys?key=noticed`);
+  const { detail } = panes(page);
+  const click = (/** @type {string} */ name) => detail.getByRole("button", { name }).first().click();
+
+  for (const form of ["Edit", "Delete", "Restore"]) {
+    for (const name of ["Edit", "Save"]) await click(name);
+    await expect(detail).toContainText("Saved at revision");
+    await click(form);
+    await expect(detail.locator("form")).toBeVisible();
+    await expect(detail).not.toContainText("Saved at revision");
+    await click("Cancel");
+  }
+});
+
 test("a key that is too long for a URL is listed, and says why it does not open", async ({ page, start, cluster }) => {
   await cluster.put([`long/${"k".repeat(70_000)}`, ""]);
   await page.goto(`${await start("console", ...cluster.options).url()}#keys?by=prefix&text=long/`);

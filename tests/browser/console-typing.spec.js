@@ -8,9 +8,9 @@ test("a backslash stands for itself in every field, unless the user asks for esc
   const { tree, detail } = panes(page);
   const create = async (/** @type {string} */ key, hasEscapes = false) => {
     await page.getByRole("button", { name: "New key" }).click();
+    await detail.getByRole("checkbox").setChecked(hasEscapes);
     await detail.getByRole("textbox", { name: "Key" }).fill(key);
     await detail.getByRole("textbox", { name: "Value" }).fill(key);
-    await detail.getByLabel("Read escapes").setChecked(hasEscapes);
     await detail.getByRole("button", { name: "Save" }).click();
     await expect(detail).toContainText("Saved at revision");
   };

@@ -105,6 +105,15 @@ export class Cluster {
     while (puts.length > 0) await this.gateway("kv/txn", { success: puts.splice(0, 100) });
   }
 
+  /**
+   * Returns the bytes of a key's value.
+   * @param {string} key
+   */
+  async value(key) {
+    const { kvs } = await this.gateway("kv/range", { key: Buffer.from(key).toString("base64") });
+    return Buffer.from(kvs[0].value ?? "", "base64");
+  }
+
   /** Returns the newest revision. */
   async revision() {
     return Number((await this.gateway("kv/range", { key: btoa("any") })).header.revision);

@@ -5,7 +5,7 @@ use axum::{
     http::{StatusCode, header::CONTENT_DISPOSITION},
     response::IntoResponse,
 };
-use quorate_client::Client;
+use quorate_client::{Client, recipes::lock};
 use quorate_commands::{history::newest_deletion, times::Timeline};
 use quorate_types::{CallOptions, Error, FIRST_REVISION, KeyValue, LeaseId, Revision};
 use serde::{Deserialize, Serialize};
@@ -49,6 +49,8 @@ struct Version<V> {
     mod_revision: Revision,
     version: u64,
     lease: LeaseId,
+    /// The lock or election in whose queue the key is an entry.
+    lock: Option<Escaped>,
 }
 
 #[derive(Default, Serialize)]
@@ -170,6 +172,7 @@ impl Request {
 impl<V> Version<V> {
     fn new(pair: &KeyValue, value: V) -> Version<V> {
         let &KeyValue { create_revision, mod_revision, version, lease, .. } = pair;
-        Version { value, size: pair.value.len(), create_revision, mod_revision, version, lease }
+        let lock = lock::queued_key(pair).map(|entry| Escaped(entry.name));
+        Version { value, size: pair.value.len(), create_revision, mod_revision, version, lease, lock }
     }
 }

@@ -28,7 +28,8 @@ pub(super) struct Edit {
 enum Change {
     /// The lease is that of the version that the author saw, which the key keeps.
     Put {
-        value: Escaped,
+        /// Escaped. It is parsed later, so that the author reads of a bad escape, and not of bad JSON.
+        value: String,
         lease: Number,
     },
     Delete,
@@ -86,7 +87,10 @@ impl Edit {
     async fn effect(&self, client: &Client) -> Result<KeyWrite, Problem> {
         let key = self.key.0.clone();
         let (value, lease) = match &self.change {
-            Change::Put { value, lease } => (Some(value.0.clone()), lease.0),
+            Change::Put { value, lease } => {
+                let Escaped(value) = value.parse().map_err(Problem::invalid)?;
+                (Some(value), lease.0)
+            }
             Change::Delete => (None, 0),
             Change::Restore(Number(to)) => {
                 let old = client.get(key.clone()).revision(*to).await.map_err(unreadable)?.kv;

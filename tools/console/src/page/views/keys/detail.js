@@ -1,25 +1,23 @@
 // One key: its value, its facts and its history.
 
 import { url } from "../../lib/api.js";
-import { bytes, toPlain, withEscapes } from "../../lib/bytes.js";
+import { bytes } from "../../lib/bytes.js";
 import { el, fill } from "../../lib/dom.js";
 import { mayDiscardDraft } from "../../lib/draft.js";
 import { size } from "../format.js";
 import { read } from "../live.js";
-import { badge, button, empty, facts, href, leaseLink, notice } from "../parts.js";
+import { button, empty, facts, href, leaseLink, notice } from "../parts.js";
 import { deletion, editor, restoration } from "./editor.js";
 import { history } from "./history.js";
+import { valueBox } from "./value.js";
 
 /** @typedef {import("../../lib/api.js").U64} U64 */
 /** @typedef {import("./index.js").Context} Context */
 /**
  * @template [Value=string]
- * @typedef {{value: Value, size: number, create_revision: U64, mod_revision: U64, version: U64, lease: U64}} Version
+ * @typedef {{value: Value, size: number, create_revision: U64, mod_revision: U64, version: U64, lease: U64, lock: string | null}} Version
  */
 /** @typedef {{revision: U64, version: Version | null, time: string | null}} Snapshot A key at one revision. */
-
-/** A longer value is shown in part, because laying out megabytes of text takes a browser seconds. */
-const SHOWN_CHARACTERS_MAX = 20_000;
 
 /**
  * @param {HTMLElement} pane
@@ -43,12 +41,18 @@ export async function showKey(pane, { key, revision, outcome }, context) {
 
   const base = { key, now };
   const isEditable = context.isWritable && !context.stale;
-  const edit = (/** @type {string} */ value) => replace(main, () => editor(base, value, context));
+  /** @param {() => HTMLFormElement} makeForm */
+  const openForm = (makeForm) => {
+    // The outcome of the last change would seem to be that of this form.
+    outcome?.remove();
+    replace(main, makeForm);
+  };
+  const edit = (/** @type {string} */ value) => openForm(() => editor(base, value, context));
   /** @param {Snapshot} old */
   const restore = ({ revision, version }) => {
     if (version === null) return;
     const shown = valueBox(version.value);
-    replace(main, () => restoration(base, { revision, version, shown, edit }, context));
+    openForm(() => restoration(base, { revision, version, shown, edit }, context));
   };
   fill(rest, history(base, isEditable ? restore : null, context));
 
@@ -69,7 +73,7 @@ export async function showKey(pane, { key, revision, outcome }, context) {
     actions,
     el("a", { class: "button", href: url("/keys/download", { key, revision, stale: context.stale }), download: true }, "Download"),
     isEditable && isCurrent && button("Edit", () => edit(version.value)),
-    isEditable && isCurrent && button("Delete", () => replace(main, () => deletion(base, context)), "danger"),
+    isEditable && isCurrent && button("Delete", () => openForm(() => deletion(base, context)), "danger"),
     isEditable && !isCurrent && button("Restore", () => restore(shown)),
   );
 }
@@ -115,23 +119,4 @@ function factsOf(version, time) {
     ["Created at revision", version.create_revision],
     ["Lease", version.lease === 0 ? "none" : leaseLink(version.lease)],
   );
-}
-
-/**
- * Shows ordinary text as it is, and any other value with its escapes.
- * @param {string} escaped
- */
-function valueBox(escaped) {
-  const plain = toPlain(escaped);
-  const text = plain ?? escaped;
-  const box = el("pre", { class: "value", tabindex: 0, "aria-label": "Value" });
-  const showUpTo = (/** @type {number} */ length) => {
-    const part = text.slice(0, length);
-    fill(box, plain === null ? withEscapes(part) : part || el("em", { class: "quiet" }, "empty"));
-    fill(rest, length < text.length && ["Only the beginning is shown. ", button("Show all", () => showUpTo(Infinity), "link")]);
-  };
-  const rest = el("span", { class: "quiet" });
-  showUpTo(SHOWN_CHARACTERS_MAX);
-  const kind = plain === null && [badge("", "escaped"), el("span", { class: "quiet" }, "The value has invisible characters, or is not UTF-8.")];
-  return el("div", {}, box, el("p", { class: "caption small" }, kind, rest));
 }

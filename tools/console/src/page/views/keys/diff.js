@@ -3,11 +3,10 @@
 import { toPlain, withEscapes } from "../../lib/bytes.js";
 import { el } from "../../lib/dom.js";
 import { count } from "../format.js";
+import { align, sharedEnds } from "./align.js";
 
-/** @typedef {{sign: " " | "−" | "+", text: string}} Line */
+/** @typedef {import("./align.js").Line} Line */
 
-/** Beyond this many pairs of lines, the changed part is shown as replaced whole, because aligning it is quadratic. */
-const PAIRS_MAX = 4_000_000;
 const LINES_SHOWN_MAX = 400;
 const CONTEXT_LINES = 3;
 /** A long line shows this many words and signs on each side of its change, and this many characters of it. */
@@ -37,68 +36,6 @@ export function difference(from, to) {
 /** @param {string} escaped */
 function escapedLines(escaped) {
   return escaped.replace(/\\./g, (escape) => (escape === "\\n" ? "\n" : escape)).split("\n");
-}
-
-/**
- * Returns how many items two lists share at their start, and how many more at their end.
- * @param {string[]} a
- * @param {string[]} b
- */
-function sharedEnds(a, b) {
-  const length = Math.min(a.length, b.length);
-  let [start, end] = [0, 0];
-  while (start < length && a[start] === b[start]) start++;
-  while (start + end < length && a.at(-1 - end) === b.at(-1 - end)) end++;
-  return [start, end];
-}
-
-/**
- * @param {Line["sign"]} sign
- * @param {string[]} texts
- */
-function signed(sign, texts) {
-  return texts.map((text) => ({ sign, text }));
-}
-
-/**
- * Returns the lines of both values in one list, each marked as kept, removed or added.
- * @param {string[]} from
- * @param {string[]} to
- */
-function align(from, to) {
-  const [start, end] = sharedEnds(from, to);
-  const [a, b] = [from, to].map((lines) => lines.slice(start, lines.length - end));
-  const middle = a.length * b.length > PAIRS_MAX ? [...signed("−", a), ...signed("+", b)] : alignExactly(a, b);
-  return [...signed(" ", from.slice(0, start)), ...middle, ...signed(" ", from.slice(from.length - end))];
-}
-
-/**
- * Keeps a longest common subsequence of the lines.
- * @param {string[]} a
- * @param {string[]} b
- */
-function alignExactly(a, b) {
-  // The cell for i and j holds the length of that subsequence for the lines from a[i] and b[j] on.
-  const width = b.length + 1;
-  const lengths = new Uint16Array((a.length + 1) * width);
-  const at = (/** @type {number} */ i, /** @type {number} */ j) => lengths[i * width + j];
-  for (let i = a.length - 1; i >= 0; i--) {
-    for (let j = b.length - 1; j >= 0; j--) {
-      lengths[i * width + j] = a[i] === b[j] ? at(i + 1, j + 1) + 1 : Math.max(at(i + 1, j), at(i, j + 1));
-    }
-  }
-  /** @type {Line[]} */
-  const lines = [];
-  let [i, j] = [0, 0];
-  while (i < a.length && j < b.length) {
-    if (a[i] === b[j]) {
-      lines.push({ sign: " ", text: a[i++] });
-      j++;
-    } else {
-      lines.push(at(i + 1, j) >= at(i, j + 1) ? { sign: "−", text: a[i++] } : { sign: "+", text: b[j++] });
-    }
-  }
-  return [...lines, ...signed("−", a.slice(i)), ...signed("+", b.slice(j))];
 }
 
 /**

@@ -1,12 +1,14 @@
 // The forms that change a key. Each change applies only if the key is still as the user saw it.
 
-import { Problem } from "../../lib/api.js";
-import { fromTyped, toPlain } from "../../lib/bytes.js";
+import { Problem, get } from "../../lib/api.js";
+import { bytes } from "../../lib/bytes.js";
 import { el, fill } from "../../lib/dom.js";
 import { protectDraft } from "../../lib/draft.js";
 import { sentence } from "../format.js";
 import { button, href, notice } from "../parts.js";
 import { Submitter } from "./submit.js";
+import { Typing } from "./typing.js";
+import { valueBox } from "./value.js";
 
 /** @typedef {import("../../lib/dom.js").Child} Child */
 /** @typedef {import("./index.js").Context} Context */
@@ -20,26 +22,44 @@ import { Submitter } from "./submit.js";
  * @param {Context} context
  */
 export function editor(base, value, context) {
-  const plain = toPlain(value);
-  const name = el("input", { required: true, spellcheck: "false", autocapitalize: "off" });
-  const text = el("textarea", { rows: 10, spellcheck: "false", autocapitalize: "off" });
-  const initial = plain ?? value;
-  text.value = initial;
-  const hasEscapes = el("input", { type: "checkbox", checked: plain === null });
-  const scope = base ? " in the value" : " in the key and the value";
-  const fields = [
-    !base && el("label", {}, "Key", name),
-    el("label", {}, "Value", text),
-    el("label", { class: "option" }, hasEscapes, el("span", {}, "Read escapes such as ", el("code", {}, "\\xff"), " and ", el("code", {}, "\\\\"), scope)),
-  ];
+  const typing = new Typing(value, base === null);
+  const submit = el("button", { class: "primary" }, "Save");
+  const rival = el("div", { class: "rival", tabindex: -1 });
+  const condition = el("span", {}, conditionOf(base, "Saved"));
+
+  /** What the user has last seen of the key, which a save may replace. */
+  let known = base;
+  /** @param {Base | null} latest */
+  const rebase = (latest) => {
+    known = latest;
+    fill(rival, latest && rivalOf(latest));
+    fill(submit, latest ? "Save anyway" : "Save");
+    fill(condition, conditionOf(latest, "Saved"));
+  };
+  typing.name.addEventListener("input", () => rebase(null));
 
   const edit = () => {
-    const change = { put: { value: fromTyped(text.value, hasEscapes.checked), lease: base?.now.version?.lease ?? 0 } };
-    return base ? editOf(base, change) : { key: fromTyped(name.value, hasEscapes.checked), mod_revision: 0, change };
+    const change = { put: { value: typing.value(), lease: known?.now.version?.lease ?? 0 } };
+    return known ? editOf(known, change) : { key: typing.key(), mod_revision: 0, change };
   };
-  const element = form({ base, fields, submit: el("button", { class: "primary" }, "Save"), done: "Saved", edit }, context);
-  protectDraft(element, () => name.value !== "" || text.value !== initial);
+  /** @param {Base} latest */
+  const onConflict = (latest) => {
+    rebase(latest);
+    // With the focus on the button, a second Enter would replace a value that the user has not read.
+    rival.focus();
+  };
+  const element = form({ fields: typing.fields, details: rival, submit, condition, done: "Saved", edit, onConflict }, context);
+  protectDraft(element, () => typing.isChanged());
   return element;
+}
+
+/**
+ * Shows what another client has made of a key.
+ * @param {Base} latest
+ */
+function rivalOf({ now: { version } }) {
+  if (!version) return el("p", {}, "The key no longer exists. Saving creates it again, without a lease.");
+  return [el("p", {}, `Saving replaces this value, of revision ${version.mod_revision}:`), valueBox(version.value)];
 }
 
 /**
@@ -57,7 +77,8 @@ export function restoration(base, { revision, version, shown, edit }, context) {
   const fields = [el("p", {}, `Restore the value of revision ${version.mod_revision}, ${lease}?`), shown];
   const submit = el("button", { class: "primary" }, "Save");
   const other = button("Edit a copy", () => edit(version.value));
-  return form({ base, fields, submit, other, done: "Saved", edit: () => editOf(base, { restore: revision }) }, context);
+  const condition = conditionOf(base, "Saved");
+  return form({ fields, submit, other, condition, done: "Saved", edit: () => editOf(base, { restore: revision }) }, context);
 }
 
 /**
@@ -66,8 +87,21 @@ export function restoration(base, { revision, version, shown, edit }, context) {
  * @param {Context} context
  */
 export function deletion(base, context) {
+  const lock = base.now.version?.lock;
+  const harm = ". Its holder loses the lock at once, even if it is still working. A waiter loses its place.";
+  const fields = lock ? notice("loose", "This key is an entry of a lock or an election:", bytes(lock), harm) : null;
   const submit = el("button", { class: "danger" }, "Delete this key");
-  return form({ base, fields: [], submit, done: "Deleted", edit: () => editOf(base, "delete") }, context);
+  const condition = conditionOf(base, "Deleted");
+  return form({ fields, submit, condition, done: "Deleted", edit: () => editOf(base, "delete") }, context);
+}
+
+/**
+ * @param {Base | null} base
+ * @param {string} done
+ */
+function conditionOf(base, done) {
+  const version = base?.now.version;
+  return `${done} only if the key ${version ? `is unchanged since revision ${version.mod_revision}` : "does not exist"}.`;
 }
 
 /**
@@ -80,15 +114,21 @@ function editOf({ key, now }, change) {
 }
 
 /**
- * @param {{base: Base | null, fields: Child, submit: HTMLElement, other?: HTMLElement, done: string, edit: () => Edit}} parts
+ * @param {object} parts
+ * @param {Child} parts.fields
+ * @param {HTMLElement} [parts.details] Follows the explanation of a failure.
+ * @param {HTMLElement} parts.submit
+ * @param {HTMLElement} [parts.other] Another button.
+ * @param {string | HTMLElement} parts.condition
+ * @param {string} parts.done
+ * @param {() => Edit} parts.edit
+ * @param {(latest: Base) => void} [parts.onConflict] Called if the key has changed. Without it, the key is shown anew.
  * @param {Context} context
  */
-function form({ base, fields, submit, other, done, edit }, context) {
-  const version = base?.now.version;
-  const condition = `${done} only if the key ${version ? `is unchanged since revision ${version.mod_revision}` : "does not exist"}.`;
+function form({ fields, details, submit, other, condition, done, edit, onConflict }, context) {
   const cancel = button("Cancel", () => context.choose(context.current()));
   const outcome = el("div");
-  const element = el("form", { class: "editor" }, fields, outcome, el("div", { class: "tools" }, submit, other, cancel, el("span", { class: "quiet small" }, condition)));
+  const element = el("form", { class: "editor" }, fields, outcome, details, el("div", { class: "tools" }, submit, other, cancel, el("span", { class: "quiet small" }, condition)));
 
   const submitter = new Submitter();
   // Text that is typed during a save would be lost when the save succeeds.
@@ -107,13 +147,29 @@ function form({ base, fields, submit, other, done, edit }, context) {
       context.relist();
     } catch (error) {
       if (!(error instanceof Problem)) throw error;
+      const latest = error.status === 409 ? await readIfChanged(request) : null;
+      if (!element.isConnected || context.signal.aborted) return;
+      if (latest && !onConflict) return context.conclude(request.key, explain(error, request.key));
+
       // The form stays, so that the user's text is not lost.
       fill(outcome, explain(error, request.key));
       setBusy(false);
-      submit.focus();
+      if (latest) onConflict?.(latest);
+      else submit.focus();
     }
   };
   return element;
+}
+
+/**
+ * Returns the key of a refused edit, if it is no longer as the user saw it. If the read fails, the next attempt is
+ * refused too, and reads again.
+ * @param {Edit} edit
+ * @returns {Promise<Base | null>}
+ */
+async function readIfChanged({ key, mod_revision }) {
+  const now = await get("/keys/value", { key }).catch(() => null);
+  return now && (now.version?.mod_revision ?? 0) !== mod_revision ? { key, now } : null;
 }
 
 /**
@@ -126,5 +182,5 @@ function explain(problem, key) {
     return notice("loose", "The outcome is unknown.", sentence(problem.message), " The change may have been applied, or may still be. It is safe to try again. ", look);
   }
   const why = problem.status === 410 ? "This version was compacted." : sentence(problem.message);
-  return notice("bad", "This attempt changed nothing.", why, " ", problem.status === 409 && look);
+  return notice("bad", "This attempt changed nothing.", why);
 }
