@@ -33,11 +33,39 @@ test("over TLS, the page names each stage of an outage, and recovers", async ({ 
   await tab("Watch");
   await expect(page.getByRole("alert")).toContainText("The watch is interrupted");
   await tab("Keys");
-  await expect(page.getByRole("alert")).toContainText("Cannot read from the cluster");
+  await expect(panes(page).tree.getByRole("alert")).toContainText("Cannot read from the cluster");
 
   await secure.control("start");
   await expect(page.getByRole("link", { name: "greeting" })).toBeVisible();
   await expect(page.getByRole("alert")).toHaveCount(0);
+});
+
+test("a watch is not called live after the console has ended", async ({ page, start, cluster }) => {
+  const program = start("console", ...cluster.options);
+  await page.goto(`${await program.url()}#watch`);
+  await expect(page.getByText("● live")).toBeVisible();
+
+  await program.stop();
+  await expect(page.getByRole("alert")).toContainText("The program that serves this page does not answer");
+  await expect(page.getByText("● live")).toHaveCount(0);
+});
+
+test("an open tab of keys notices an outage and its end, and keeps its draft", { tag: "@long" }, async ({ page, start, three }) => {
+  await expect(() => three.client(["put", "greeting", "hello"])).toPass();
+  await page.goto(`${await start("console", "--allow-writes", ...three.options).url()}#keys?key=greeting`);
+  const { tree, detail } = panes(page);
+  await detail.getByRole("button", { name: "Edit" }).click();
+  await detail.getByRole("textbox", { name: "Value" }).fill("draft");
+  await expect(tree.getByRole("link")).toHaveText(["greeting"]);
+  await expect(() => three.client(["put", "unlisted", ""])).toPass();
+
+  for (const id of ["2", "3"]) await three.control("kill", id);
+  await expect(page.getByRole("alert")).toContainText("No quorum");
+
+  await three.control("start");
+  await expect(page.getByRole("alert")).toHaveCount(0);
+  await expect(tree.getByRole("link")).toHaveText(["greeting", "unlisted"]);
+  await expect(detail.getByRole("textbox", { name: "Value" })).toHaveValue("draft");
 });
 
 test("without a quorum, a watch says so, and a key loads or is read stale", async ({ page, start, three }) => {

@@ -33,6 +33,16 @@ test("a watch keeps its log during a visit to a key, and adds what happened mean
   await cluster.put(["visited/meanwhile", ""]);
   await page.goBack();
   await expect(page.locator(".changes tbody tr")).toHaveText([/meanwhile/, /before/]);
+
+  for (const name of ["Leases", "Watch"]) {
+    await page.getByRole("link", { name, exact: true }).click();
+    await expect(page.getByRole("heading", { level: 1 })).toHaveText(name);
+  }
+  await expect(page.getByRole("searchbox")).toHaveValue("visited/");
+  await expect(page.locator(".changes tbody tr")).toHaveText([/meanwhile/, /before/]);
+
+  await lookUp(page, "");
+  await expect(page.getByText("0 changes")).toBeVisible();
 });
 
 test("a selection survives the updates of Locks, Leases and Members", async ({ page, start, fresh }) => {
@@ -82,6 +92,60 @@ test("a lock shows its holder, its token and its queue, and follows a handover",
   await expect(rows.locator("td:last-child")).toHaveText([/\ds ago$/, /\ds ago$/]);
   await first.stop();
   await expect(rows).toHaveText([/holds.*bob/]);
+});
+
+test("a lock is found by a part of its name", async ({ page, start, cluster }) => {
+  for (const name of ["nightly/Backup", "nightly/report"]) start("lock", name, ...cluster.options);
+  await page.goto(`${await start("console", ...cluster.options).url()}#locks`);
+  await expect(page.locator(".lock h2", { hasText: "nightly/" })).toHaveCount(2);
+
+  await lookUp(page, "ly/back");
+  await expect(page.locator(".lock h2")).toHaveText(["nightly/Backup"]);
+  await lookUp(page, "weekly");
+  await expect(page.getByText("No lock was found")).toBeVisible();
+});
+
+test("the page warns before it deletes the key of a lock, but not any other leased key", async ({ page, start, cluster }) => {
+  const { ID: lease } = await cluster.gateway("lease/grant", { TTL: 3000 });
+  const { key } = await cluster.gateway("lock/lock", { name: btoa("guarded"), lease });
+  await cluster.put(["guarded/data", "plain", lease]);
+  const url = await start("console", "--allow-writes", ...cluster.options).url();
+  const confirmation = async (/** @type {string} */ key) => {
+    await page.goto(`${url}#keys?${new URLSearchParams({ key })}`);
+    await expect(page.locator(".detail h2").first()).toHaveText(key);
+    await page.getByRole("button", { name: "Delete", exact: true }).click();
+    return page.locator("form.editor").innerText();
+  };
+
+  expect(await confirmation(atob(key))).toMatch(/guarded\. Its holder loses the lock/);
+  expect(await confirmation("guarded/data")).not.toContain("lock");
+  await cluster.gateway("lease/revoke", { ID: lease });
+});
+
+test("a save does not wait for the streams of six other pages", { tag: "@long" }, async ({ page, context, start, cluster }) => {
+  await cluster.put(["crowded", "before"]);
+  const url = await start("console", "--allow-writes", ...cluster.options).url();
+  await page.goto(`${url}#keys?key=crowded`);
+  await page.getByRole("button", { name: "Edit" }).click();
+
+  const watches = [];
+  for (let i = 0; i < 6; i++) {
+    const watch = await context.newPage();
+    await watch.goto(`${url}#watch?prefix=crowded`);
+    await expect(watch.getByText(/● live|This page is waiting/)).toBeVisible();
+    watches.push(watch);
+  }
+  await page.getByRole("textbox", { name: "Value" }).fill("after");
+  await page.getByRole("button", { name: "Save" }).click();
+  await expect(page.getByText("Saved at revision")).toBeVisible();
+
+  // Pages that are hidden or closed make room for those that wait.
+  await watches[0].evaluate(() => Object.defineProperty(document, "hidden", { value: true }).dispatchEvent(new Event("visibilitychange")));
+  await watches[1].close();
+  for (const watch of watches.slice(2)) {
+    await expect(watch.getByText("● live")).toBeVisible();
+    await expect(watch.getByRole("alert")).toHaveCount(0);
+  }
 });
 
 test("a lease has its exact id, counts down, and stays on a key that is edited", async ({ page, start, cluster }) => {

@@ -33,6 +33,8 @@ pub(super) struct Request {
 pub(super) struct Page {
     leases: Vec<Lease>,
     next: Option<LeaseId>,
+    /// Whether there may be leases that the user cannot see.
+    is_restricted: bool,
 }
 
 #[derive(Serialize)]
@@ -77,7 +79,9 @@ pub(super) async fn list(
         is_session: lease.session,
         key_count: lease.key_count,
     });
-    Ok(Exact(Page { leases: leases.collect(), next }))
+    let leases = leases.collect();
+    let is_restricted = rights::hides_leases(&client).await?;
+    Ok(Exact(Page { leases, next, is_restricted }))
 }
 
 pub(super) async fn keys(

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use axum::extract::{Query, State};
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use quorate_client::{Client, api::LeaseApi, recipes::lock};
 use quorate_commands::{times::Timeline, times_of_entries};
 use quorate_types::{
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     leases::{self, CALLS_MAX},
     preview::Preview,
-    suggestions,
+    rights, suggestions,
 };
 use crate::{
     escaped::Escaped,
@@ -41,7 +41,7 @@ pub(super) struct Request {
     /// The `next` of the previous page.
     #[serde(default)]
     after: LeaseId,
-    /// Shows only this lock.
+    /// Shows only the locks whose names contain this text, ignoring ASCII case.
     name: Option<Escaped>,
 }
 
@@ -51,6 +51,8 @@ pub(super) struct Page {
     next: Option<LeaseId>,
     /// Whether locks may be missing that no later page shows either.
     is_partial: bool,
+    /// Whether there may be locks that the user cannot see.
+    is_restricted: bool,
 }
 
 #[derive(Default, Serialize)]
@@ -81,24 +83,29 @@ pub(super) async fn list(
     State(client): State<Client>,
     Query(request): Query<Request>,
 ) -> Result<Exact<Page>, Problem> {
-    let (names, mut page) = match request.name {
-        Some(name) => (vec![name.0], Page::default()),
-        None => find_names(&client, request.after).await?,
-    };
+    let (names, mut page) = find_names(&client, &request).await?;
+    page.is_restricted = rights::hides_leases(&client).await?;
+
     let calls = stream::iter(names.clone()).map(|name| inspect(&client, name));
-    let queues: Vec<_> = calls.buffered(CALLS_MAX).try_collect().await?;
+    let answers: Vec<_> = calls.buffered(CALLS_MAX).collect().await;
+    let mut queues = Vec::new();
+    for (name, answer) in names.into_iter().zip(answers) {
+        match answer {
+            Err(error) if rights::is_denied(&error) => {}
+            answer => queues.push((name, answer?)),
+        }
+    }
 
     let timeline = Timeline::if_available(&client, CallOptions::default()).await;
-    let locks = stream::iter(names.into_iter().zip(queues))
-        .map(|(name, queue)| Lock::new(&client, name, queue, timeline.as_ref()));
+    let locks = stream::iter(queues).map(|(name, queue)| Lock::new(&client, name, queue, timeline.as_ref()));
     page.locks = locks.buffered(CALLS_MAX).collect().await;
     page.locks.retain(|lock| lock.has_more || !lock.entries.is_empty());
     Ok(Exact(page))
 }
 
 /// Returns the names that the keys of some leases suggest, and a page that says how far the search went.
-async fn find_names(client: &Client, after: LeaseId) -> Result<(Vec<Bytes>, Page), Error> {
-    let list = client.leases(after, LEASES_LISTED_MAX, CallOptions::default()).await?;
+async fn find_names(client: &Client, request: &Request) -> Result<(Vec<Bytes>, Page), Error> {
+    let list = client.leases(request.after, LEASES_LISTED_MAX, CallOptions::default()).await?;
     let is_searched = |lease: &&LeaseSummary| (1..=LEASE_KEYS_MAX).contains(&lease.key_count);
     let mut ids: Vec<_> = list.leases.iter().filter(is_searched).map(|lease| lease.id).collect();
     let next = if ids.len() > LEASES_SEARCHED_MAX {
@@ -111,9 +118,18 @@ async fn find_names(client: &Client, after: LeaseId) -> Result<(Vec<Bytes>, Page
     for lease in leases::inspect(client, ids, Some(Bytes::new())).await? {
         names.extend(lease.keys.into_iter().filter_map(|key| lock_name(key, lease.id)));
     }
+
+    let text = request.name.as_ref().map(|text| &text.0).filter(|text| !text.is_empty());
+    if let Some(text) = text {
+        names.retain(|name| name.windows(text.len()).any(|window| window.eq_ignore_ascii_case(text)));
+    }
     let is_partial =
         names.len() > LOCKS_MAX || list.leases.iter().any(|lease| lease.key_count > LEASE_KEYS_MAX);
-    Ok((names.into_iter().take(LOCKS_MAX).collect(), Page { next, is_partial, ..Page::default() }))
+    let mut names: BTreeSet<_> = names.into_iter().take(LOCKS_MAX).collect();
+
+    // A whole name finds its lock even if the search does not reach the lock's leases.
+    names.extend(text.filter(|_| request.after == 0).cloned());
+    Ok((Vec::from_iter(names), Page { next, is_partial, ..Page::default() }))
 }
 
 /// Returns the lock of which a key may be an entry. The version is unknown here, so this assumes one that admits

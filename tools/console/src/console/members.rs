@@ -9,7 +9,7 @@ use quorate_client::{Client, pb::v1};
 use quorate_types::{CallOptions, Error, MemberRole, NodeId};
 use serde::Serialize;
 
-use crate::server::Exact;
+use crate::server::{Exact, Problem};
 
 /// A member that takes longer to answer counts as unreachable.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -60,18 +60,22 @@ pub(super) fn router(client: Client) -> Router {
         .with_state(Arc::new(Roster { client, members: Mutex::default() }))
 }
 
-async fn list(State(roster): State<Arc<Roster>>) -> Exact<Vec<Row>> {
+async fn list(State(roster): State<Arc<Roster>>) -> Result<Exact<Vec<Row>>, Problem> {
     let client = &roster.client;
-    if let Ok(answer) = client.members(options()).await {
-        *roster.members.lock() = answer.members;
+    match client.members(options()).await {
+        Ok(answer) => *roster.members.lock() = answer.members,
+        // The members answer, but not to this user, and would refuse their statuses too.
+        Err(error) if error.refusal().is_some() => return Err(error.into()),
+        Err(_) => {}
     }
+
     let members = roster.members.lock().clone();
     // Both kinds of address are asked: the advertised ones may be unreachable from here, as behind a tunnel.
     let advertised = members.iter().map(|member| member.client_addr.clone());
     let addresses: BTreeSet<_> =
         advertised.filter(|address| !address.is_empty()).chain(client.endpoints()).collect();
     let answers = join_all(addresses.into_iter().map(|address| ask(client, address))).await;
-    Exact(rows(&members, &answers))
+    Ok(Exact(rows(&members, &answers)))
 }
 
 fn options() -> CallOptions {

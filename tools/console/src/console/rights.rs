@@ -3,10 +3,17 @@
 //! A cluster refuses a range as a whole if the user may read only part of it. The console then asks for the parts.
 
 use quorate_client::{Client, api::AuthApi};
-use quorate_types::{CallOptions, Error, KeyRange, Refusal};
+use quorate_types::{CallOptions, Error, KeyRange, ROOT, Refusal};
 
 pub(super) fn is_denied(error: &Error) -> bool {
     error.refusal() == Some(Refusal::PermissionDenied)
+}
+
+/// Whether the cluster may hide leases from the user, and with them their locks. It shows them all only to `root`.
+pub(super) async fn hides_leases(client: &Client) -> Result<bool, Error> {
+    let Some(user) = client.auth_status(CallOptions::default()).await?.user else { return Ok(false) };
+    let roles = client.user(&user, CallOptions::default()).await?.roles;
+    Ok(!roles.iter().any(|role| role == ROOT))
 }
 
 /// Returns the ranges that the user's roles allow to read: in order, and with keys between them.

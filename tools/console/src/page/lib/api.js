@@ -5,6 +5,9 @@
 
 const token = new URLSearchParams(location.search).get("token") ?? "";
 const RECONNECT_MS = 1000;
+/** A browser opens only six connections to a server, and all its pages share them. Streams must leave some for calls. */
+const STREAMS_MAX = 4;
+const CROWDED = `This page is waiting, because ${STREAMS_MAX} other windows show live changes. Close one of them.`;
 const GONE = "The program that serves this page does not answer. If you restarted it, open the new URL that it printed.";
 const TOO_LONG = "the key or name is too long for this page; use the command line";
 
@@ -60,23 +63,64 @@ export function post(path, body = {}) {
 }
 
 /**
- * Passes the JSON of each server-sent event to `receive`, until the signal aborts. A broken stream is reopened.
+ * Passes the JSON of each server-sent event to `receive`, until the signal aborts. A broken stream is reopened, and a
+ * hidden page closes its stream until it is shown again.
  * @param {string} path
  * @param {(event: any) => void} receive
  * @param {AbortSignal} signal
- * @param {() => Query} [query] Called for each connection, so that a stream can resume.
+ * @param {object} [options]
+ * @param {() => Query} [options.query] Called for each connection, so that a stream can resume.
+ * @param {() => void} [options.onClose] Called when a connection has ended.
  */
-export async function subscribe(path, receive, signal, query = () => ({})) {
-  while (!signal.aborted) {
-    const source = new EventSource(url(path, query()));
-    source.onopen = () => showOffline("");
-    source.onmessage = (message) => receive(JSON.parse(message.data));
-    await until(signal, (done) => (source.onerror = done));
-    source.close();
-    // An event source does not reveal why it failed. This call does, and shows it.
-    await get("/tabs", {}, signal).catch(() => {});
-    await pause(RECONNECT_MS, signal);
+export function subscribe(path, receive, signal, { query = () => ({}), onClose } = {}) {
+  whileVisible(signal, async (visible) => {
+    const listen = async () => {
+      const source = new EventSource(url(path, query()));
+      source.onopen = () => showOffline("");
+      source.onmessage = (message) => receive(JSON.parse(message.data));
+      await until(visible, (done) => (source.onerror = done));
+      source.close();
+      onClose?.();
+    };
+
+    while (!visible.aborted) {
+      // An event source does not reveal why it failed. The call does, and shows it.
+      if (await withStreamPermit(listen)) await get("/tabs", {}, visible).catch(() => {});
+      else showOffline(CROWDED);
+      await pause(RECONNECT_MS, visible);
+    }
+  });
+}
+
+/**
+ * Calls `start` whenever the page comes into view, with a signal that aborts when it is hidden.
+ * @param {AbortSignal} signal
+ * @param {(visible: AbortSignal) => unknown} start
+ */
+function whileVisible(signal, start) {
+  let showing = new AbortController();
+  const follow = () => {
+    showing.abort();
+    showing = new AbortController();
+    if (!document.hidden) start(AbortSignal.any([signal, showing.signal]));
+  };
+  document.addEventListener("visibilitychange", follow, { signal });
+  follow();
+}
+
+/**
+ * Runs `work` with one of the permits that all pages of this program share. Returns false if none is free.
+ * @param {() => Promise<void>} work
+ */
+async function withStreamPermit(work) {
+  const run = () => work().then(() => true);
+  // Without TLS, a browser has locks only for a page on loopback.
+  if (!navigator.locks) return run();
+
+  for (let permit = 0; permit < STREAMS_MAX; permit++) {
+    if (await navigator.locks.request(`stream ${permit}`, { ifAvailable: true }, (lock) => lock && run())) return true;
   }
+  return false;
 }
 
 /**

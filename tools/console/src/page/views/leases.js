@@ -4,7 +4,7 @@ import { el, fill } from "../lib/dom.js";
 import { command } from "./command.js";
 import { duration, number } from "./format.js";
 import { poll } from "./live.js";
-import { badge, empty, heading, href, keyLink, layOut, leaseLink, lookup, pager, refresh, rowWithId, table } from "./parts.js";
+import { badge, empty, heading, href, keyLink, layOut, leaseLink, lookup, notice, pager, refresh, rowWithId, table } from "./parts.js";
 
 /** @typedef {import("../lib/api.js").U64} U64 */
 /** @typedef {{id: U64, ttl_ms: U64, remaining_ms: U64, is_session: boolean, key_count: U64}} Lease */
@@ -28,19 +28,24 @@ export function show(root, signal, parameters) {
   const timer = setInterval(() => ticks.forEach((tick) => tick()), TICK_MS);
   signal.addEventListener("abort", () => clearInterval(timer));
 
-  const [leases, links] = [el("div"), el("div")];
+  const [scope, leases, links] = [el("div"), el("div"), el("div")];
   const keys = id === null ? null : keysOf(id, parameters.get("keys_after"), signal);
-  poll("/leases", { id, after }, { notices, signal }, (/** @type {{leases: Lease[], next: U64 | null}} */ page) => {
-    if (!leases.isConnected) fill(list, leases, keys, links);
+  poll("/leases", { id, after }, { notices, signal }, (/** @type {{leases: Lease[], next: U64 | null, is_restricted: boolean}} */ page) => {
+    if (!leases.isConnected) fill(list, scope, leases, keys, links);
     if (keys) keys.hidden = page.leases.length === 0;
-    refresh(leases, page.leases.length > 0 ? card(page.leases) : none(id));
+    refresh(scope, page.is_restricted && notice("", "Only the leases that this user may see."));
+    refresh(leases, page.leases.length > 0 ? card(page.leases) : none(id, page.is_restricted));
     ticks = [...leases.querySelectorAll(".countdown")].map((cell, i) => countdown(cell, page.leases[i]));
     refresh(links, pager("leases", id === null && after === null, page.next));
   });
 }
 
-/** @param {string | null} id */
-function none(id) {
+/**
+ * @param {string | null} id
+ * @param {boolean} isRestricted
+ */
+function none(id, isRestricted) {
+  if (isRestricted) return empty("No leases to show");
   if (id !== null) return empty("No such lease", `Lease ${id} has expired, was revoked, or never existed.`);
   return empty("No leases", "Run ", command("lease", "grant", "--ttl", "60s"), " to see one count down.");
 }

@@ -10,14 +10,14 @@ import { badge, bytesLookup, empty, heading, href, layOut, leaseLink, notice, pa
 /** @typedef {import("../lib/api.js").U64} U64 */
 /** @typedef {{holds: boolean, mode: string, token: U64, lease: U64, value: import("./parts.js").Preview, since: string | null}} Entry */
 /** @typedef {{name: string, argument: string | null, entries: Entry[], holders: number, waiters: number, has_more: boolean}} Lock */
-/** @typedef {{locks: Lock[], next: U64 | null, is_partial: boolean}} Page */
+/** @typedef {{locks: Lock[], next: U64 | null, is_partial: boolean, is_restricted: boolean}} Page */
 
 const EXPLANATION = "An election is a lock whose holder is the leader. Each new holder gets a larger fencing token.";
 
 /** @type {import("../main.js").View["show"]} */
 export function show(root, signal, parameters) {
   const [name, after] = [typed(parameters, "name"), parameters.get("after")];
-  const find = bytesLookup({ label: "Name of a lock", action: "Find", name: "name", parameters }, (query) => (location.hash = href("locks", query)));
+  const find = bytesLookup({ label: "Name contains", action: "Search", name: "name", parameters }, (query) => (location.hash = href("locks", query)));
   const notices = el("div", { class: "notices" });
   const list = el("div", { class: "stack" }, el("p", { class: "quiet" }, "Loading…"));
   layOut(root, heading("Locks and elections", EXPLANATION, find), notices, list);
@@ -25,9 +25,10 @@ export function show(root, signal, parameters) {
     const isCut = page.next !== null || page.is_partial;
     refresh(
       list,
-      isCut && notice("", "This list may be incomplete.", "The cluster has more leases or leased keys than one page searches. Any lock can be found by its name."),
-      page.locks.length > 0 ? page.locks.map(card) : none(name, isCut || after !== null),
-      pager("locks", name === null && after === null, page.next),
+      isCut && notice("", "This list may be incomplete.", "The cluster has more leases or leased keys than one page searches. Any lock can be found by its whole name."),
+      page.is_restricted && notice("", "Only the locks that this user may read."),
+      page.locks.length > 0 ? page.locks.map(card) : none(name, isCut || after !== null, page.is_restricted),
+      pager("locks", name === null && after === null, page.next, Object.fromEntries(parameters)),
     );
   });
 }
@@ -35,10 +36,12 @@ export function show(root, signal, parameters) {
 /**
  * @param {string | null} name
  * @param {boolean} isPart Whether the page covers only some of the leases.
+ * @param {boolean} isRestricted
  */
-function none(name, isPart) {
-  if (name !== null) return empty("This lock is free", "No client holds ", bytes(name), " or waits for it.");
+function none(name, isPart, isRestricted) {
+  if (name !== null) return empty("No lock was found", "None of the locks that were searched has ", bytes(name), " in its name.");
   if (isPart) return empty("No locks on this page", "None of the leases that were searched has one.");
+  if (isRestricted) return empty("No locks to show");
   return empty("No locks are held", "Run ", command("lock", "backup"), " in two terminals to see a holder and a queue.");
 }
 

@@ -28,29 +28,42 @@ import { badge, facts, heading, layOut, notice, refresh } from "./parts.js";
 
 /** @type {import("../main.js").View["show"]} */
 export function show(root, signal) {
-  const notices = el("div", { class: "notices" });
-  const health = el("div", { class: "health" }, notice("", "Asking the members…"));
+  const notices = el("div", { class: "notices" }, notice("", "Asking the members…"));
+  const health = el("div", { class: "health" });
   const cards = el("div", { class: "members" });
   layOut(root, heading("Members", "Each member is asked for its own status, every second."), notices, health, cards);
   poll("/members", {}, { notices, signal }, (/** @type {Member[]} */ members) => {
-    refresh(health, summary(members));
+    refresh(health, outage(members) ?? summary(members));
     refresh(cards, members.map(card));
   });
 }
 
-/** @param {Member[]} rows */
-function summary(rows) {
+/**
+ * Returns a notice if the cluster cannot serve, and otherwise null.
+ * @param {Member[]} rows
+ */
+export function outage(rows) {
   if (!rows.some((row) => row.status)) {
     return notice("bad", "No member answers.", "Check that the cluster runs, and check --endpoints and the TLS options. This page keeps trying.");
   }
+  if (hasQuorum(rows.flatMap((row) => row.status ?? []))) return null;
+
+  const { voters, quorum } = census(rows);
+  const answering = voters.filter((voter) => voter.status).length;
+  const tally = `${answering} of ${count(voters.length, "voter")} can be reached from here, and ${quorum} must be in contact.`;
+  return notice("bad", "No quorum.", `${tally} Writes and linearizable reads fail until they are.`);
+}
+
+/** @param {Member[]} rows */
+function census(rows) {
   const members = rows.filter((row) => row.id !== null);
   const voters = members.filter((member) => member.is_voter);
-  const quorum = Math.floor(voters.length / 2) + 1;
-  if (!hasQuorum(members.flatMap((member) => member.status ?? []))) {
-    const answering = voters.filter((voter) => voter.status).length;
-    const tally = `${answering} of ${count(voters.length, "voter")} can be reached from here, and ${quorum} must be in contact.`;
-    return notice("bad", "No quorum.", `${tally} Writes and linearizable reads fail until they are.`);
-  }
+  return { members, voters, quorum: Math.floor(voters.length / 2) + 1 };
+}
+
+/** @param {Member[]} rows Of a cluster that has a quorum. */
+function summary(rows) {
+  const { members, voters, quorum } = census(rows);
   const spare = voters.filter((voter) => voter.status?.is_ready).length - quorum;
   const troubled = members.filter((member) => !member.status?.is_ready).map(trouble);
   if (troubled.length > 0) return notice("loose", "Degraded.", `${troubled.join(" ")} ${margin(spare)}`);

@@ -186,9 +186,10 @@ export function leaseLink(id) {
  * @param {string} tab
  * @param {boolean} isFirst
  * @param {U64 | null} next
+ * @param {Query} [search] The parameters that the next page keeps.
  */
-export function pager(tab, isFirst, next) {
-  const links = [!isFirst && el("a", { href: `#${tab}` }, "Back to the start"), next !== null && el("a", { href: href(tab, { after: next }) }, "Next page")];
+export function pager(tab, isFirst, next, search = {}) {
+  const links = [!isFirst && el("a", { href: `#${tab}` }, "Back to the start"), next !== null && el("a", { href: href(tab, { ...search, after: next }) }, "Next page")];
   return links.some(Boolean) && el("p", { class: "pager" }, links);
 }
 

@@ -17,14 +17,21 @@ const ROWS_MAX = 300;
 /** @type {Log | null} It outlives a visit to another tab, and then continues where it stopped. */
 let lastLog = null;
 
+/** The parameters of the last visit. The tab's link has none, and leads back to these. */
+let lastParameters = new URLSearchParams({ prefix: "" });
+
 /** @type {import("../main.js").View["show"]} */
-export function show(root, signal, parameters) {
+export function show(root, signal, given) {
+  const parameters = given.has("prefix") ? given : lastParameters;
+  lastParameters = parameters;
+  history.replaceState(null, "", `#watch?${parameters}`);
+
   const prefix = typed(parameters, "prefix");
   const log = lastLog?.prefix === prefix ? lastLog : new Log(prefix);
   lastLog = log;
 
   const field = { label: "Prefix, or empty for all keys", action: "Watch", name: "prefix", parameters };
-  const choose = bytesLookup(field, (query) => (location.hash = href("watch", query)));
+  const choose = bytesLookup(field, (query) => (location.hash = href("watch", { ...query, prefix: query.prefix ?? "" })));
   layOut(root, heading("Watch", `Changes as they happen, newest first. The page keeps the last ${ROWS_MAX}.`, choose, log.toggle), log.element);
 
   signal.addEventListener("abort", () => log.connection.abort());
@@ -61,7 +68,17 @@ class Log {
     this.connection.abort();
     if (isPaused) return;
     this.connection = new AbortController();
-    subscribe("/watch", (message) => this.receive(message), this.connection.signal, () => ({ prefix: this.prefix, from: this.next }));
+    subscribe("/watch", (message) => this.receive(message), this.connection.signal, {
+      query: () => ({ prefix: this.prefix, from: this.next }),
+      onClose: () => this.disconnect(),
+    });
+  }
+
+  /** Forgets that all was well. A problem stays, because it may be the reason why the stream has ended. */
+  disconnect() {
+    this.problems.quorum ??= undefined;
+    this.problems.watch ??= undefined;
+    this.showState();
   }
 
   /** @param {Message} message */

@@ -37,24 +37,7 @@ export async function show(root, signal) {
     const levels = frame.scene.length > 0 ? [] : Object.keys(LEVELS).filter(isWanted);
     panels.forEach((panel) => panel.update(frame, levels));
   };
-  whileVisible(signal, (visible) => subscribe("/playground/frames", draw, visible));
-}
-
-/**
- * Calls `start` whenever the page comes into view, with a signal that aborts when it is hidden. A browser opens only
- * six connections to a server, so the streams of forgotten pages would leave none for a click.
- * @param {AbortSignal} signal
- * @param {(visible: AbortSignal) => unknown} start
- */
-function whileVisible(signal, start) {
-  let showing = new AbortController();
-  const follow = () => {
-    showing.abort();
-    showing = new AbortController();
-    if (!document.hidden) start(AbortSignal.any([signal, showing.signal]));
-  };
-  document.addEventListener("visibilitychange", follow, { signal });
-  follow();
+  subscribe("/playground/frames", draw, signal);
 }
 
 /** @param {Setup} setup */

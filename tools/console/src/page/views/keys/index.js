@@ -3,7 +3,9 @@
 import { get } from "../../lib/api.js";
 import { configure, el, fill } from "../../lib/dom.js";
 import { mayDiscardDraft } from "../../lib/draft.js";
-import { badge, button, bytesLookup, heading, href, layOut, notice, typed } from "../parts.js";
+import { poll } from "../live.js";
+import { outage } from "../members.js";
+import { badge, button, bytesLookup, heading, href, layOut, notice, refresh, typed } from "../parts.js";
 import { showKey, showNewKey } from "./detail.js";
 import { listing, markCurrent, moveFocus } from "./tree.js";
 
@@ -95,14 +97,38 @@ export async function show(root, signal, parameters) {
   const create = isWritable
     ? button("New key", () => mayDiscardDraft() && showNewKey(detail, { ...context, signal: nextDetail() }), "primary")
     : configure(badge("", "read-only"), { title: "To edit keys, start the console with --allow-writes." });
+  const health = el("div", { class: "notices outage" });
   layOut(
     root,
     heading("Keys", "Each slash in a key makes a folder.", create),
     context.stale && notice("loose", "This data may be stale.", "It comes from any member that answers. ", switchLink("Read current data")),
+    health,
     el("div", { class: "panes" }, el("div", { class: "card browser" }, search, list), detail),
   );
-  context.relist();
-  showKey(detail, { key: context.current(), revision: parameters.get("revision") }, { ...context, signal: nextDetail() });
+
+  const load = () => {
+    context.relist();
+    if (detail.querySelector("form")) return;
+    showKey(detail, { key: context.current(), revision: parameters.get("revision") }, { ...context, signal: nextDetail() });
+  };
+  load();
+  // Stale data is marked as such already, and is meant to be read during an outage.
+  if (!context.stale) reportOutages(health, signal, load);
+}
+
+/**
+ * Shows an outage for as long as it lasts, and calls `recover` when it ends.
+ * @param {HTMLElement} place
+ * @param {AbortSignal} signal
+ * @param {() => void} recover
+ */
+function reportOutages(place, signal, recover) {
+  // The tree reports a refusal, so these notices stay off the page.
+  poll("/members", {}, { notices: el("div"), signal }, (members) => {
+    const problem = outage(members);
+    if (!problem && place.hasChildNodes()) recover();
+    refresh(place, problem);
+  });
 }
 
 /**
