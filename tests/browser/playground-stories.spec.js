@@ -3,6 +3,7 @@
 import { readFileSync } from "node:fs";
 
 import { checkSavedHistory, expectFault, open, save, startOver, step } from "./support/playground.js";
+import { run } from "./support/program.js";
 import { expect, test } from "./support/test.js";
 
 /** @import {Locator, Page} from "@playwright/test" */
@@ -74,6 +75,8 @@ story("three regions add a round trip to every read that needs another member", 
   expect(near.lease).toBeLessThan(near.linearizable);
 
   const far = await measure("Read far from the leader");
+  // Only the verdict counts the stale reads.
+  await expect(page.locator(".observed")).not.toContainText("stale");
   expect(Math.min(far.linearizable, far.lease)).toBeGreaterThanOrEqual(64);
   expect(far.eventual).toBeLessThan(far.linearizable);
 });
@@ -113,10 +116,9 @@ story("a leader that is cut off returns stale leader-local reads, and no stale l
     expect(guarantees["leader-local"].linearizable.violations).toBeGreaterThan(0);
   }).toPass();
 
-  const healed = await next("Heal the network");
-  expect(healed.facts.linearizable).toMatch(/^0 of [1-9]\d* stale$/);
+  expect((await next("Heal the network")).facts).toEqual({});
   await expect(cell("linearizable", old)).toContainText("current");
-  await expect.poll(() => staleInVerdict(page, "eventual")).toBeGreaterThanOrEqual(parseInt(healed.facts.eventual));
+  expect(await staleInVerdict(page, "linearizable")).toBe(0);
   await expect(page.getByRole("status")).toHaveAttribute("data-verdict", "ok");
   const { verdict, guarantees } = await checkSavedHistory(page);
   expect([verdict, guarantees.linearizable.linearizable.violations]).toEqual(["ok", 0]);
@@ -144,6 +146,8 @@ story("a slow clock makes lease reads stale, and the page's verdict is that of q
   expect(checked.facts).toEqual({ linearizable: NONE_STALE, lease: expect.stringMatching(/^[1-9]\d* of /) });
   await expect(page.getByRole("status")).toContainText(/stale lease reads?.* under a faulty clock/i);
   await expect.poll(() => staleInVerdict(page, "lease")).toBeGreaterThanOrEqual(parseInt(checked.facts.lease));
+  await expect.soft(page.getByRole("status")).toHaveAttribute("data-tone", "excused");
+  await expect.soft(page.getByRole("status").locator(".toned")).toHaveText("Excused");
 
   await page.getByRole("button", { name: "Leave" }).click();
   await expect(page.getByRole("button", { name: /^Member \d, .*(old leader|cut off)/ })).toHaveCount(0);
@@ -160,6 +164,7 @@ story("a slow clock makes lease reads stale, and the page's verdict is that of q
   await step(page, "The leader is cut off");
   await expect(page.locator(".verdict .headline")).toHaveAttribute("data-tone", "good");
   await expect(page.locator(".timeline .run.wrong:not(.legend *)")).toHaveCount(0);
+  expect(readFileSync(await save(page, "Save history"), "utf8")).not.toContain("clock slow");
 });
 
 test("the checker's step finds stale reads, although the user has started over after earlier ones", { tag: "@long" }, async ({ page, start }) => {
@@ -191,7 +196,7 @@ test("the checker's step causes new stale reads if the user has started over sin
 
 story("a paused lock holder loses an update, unless its write is guarded", async ({ page, next }) => {
   const now = (/** @type {string} */ part) => page.locator(`.scene [data-part="${part}"] .toned`);
-  const lane = (/** @type {string} */ part) => page.locator(`.timeline [data-part="${part}"] .band`);
+  const past = (/** @type {string} */ part) => page.locator(`.scene [data-part="${part}"] small`);
   const holders = (/** @type {object} */ facts) => Object.keys(facts).filter((label) => label.includes("token")).map((label) => label.replace(" locks", ""));
 
   await next("A lock holder is paused");
@@ -203,11 +208,12 @@ story("a paused lock holder loses an update, unless its write is guarded", async
   const bob = await next("Let Bob in");
   expect(bob.text).toContain("The balance is 150");
   await expect(now("Balance")).toHaveText("150");
-  await expect(lane("Lock")).toContainText(holders(bob.facts));
+  await expect(past("Lock")).toContainText(holders(bob.facts).reverse());
 
   const unguarded = await next("Wake Alice");
   expect(unguarded.text).toContain("the balance is 110. Bob's deposit is lost");
-  await expect(lane("Balance")).toHaveText(["100", "150", "110"]);
+  await expect(now("Balance")).toHaveText("110");
+  await expect(past("Balance")).toHaveText(["150", "100"]);
   await expect(now("Bob")).toHaveText("deposit lost");
   await expect(page.getByText("The checker knows nothing of deposits")).toBeVisible();
   await expect(page.locator(".verdict .headline")).toBeHidden();
@@ -217,7 +223,9 @@ story("a paused lock holder loses an update, unless its write is guarded", async
   expect(guarded.text).toContain("the balance is 150");
   await expect(now("Alice")).toHaveText("write of 110 refused");
   await expect(now("Balance")).toHaveText("150");
-  await expect(lane("Lock")).toContainText(holders(guarded.facts));
+  await expect(past("Lock")).toContainText(holders(guarded.facts).reverse());
+  const labels = page.locator(".timeline .band > span");
+  expect(await labels.evaluateAll((all) => all.filter((label) => label.clientHeight >= 20).map((label) => label.textContent))).toEqual([]);
   const { verdict, guarantees } = await checkSavedHistory(page);
   expect([verdict, guarantees.locks.fencing.checked > 0]).toEqual(["ok", true]);
 
@@ -236,13 +244,29 @@ story("with local reads a distant member answers alone, and its death stalls wri
   expect(ms(after.facts["local read"])).toBeLessThan(ms(before.facts["read via the leader"]));
   await expect(page.locator('.reads [data-level="lease"] .cell', { hasNotText: "local" })).toHaveCount(0);
   await expectLatency(cell("lease", after.member), after.facts["local read"]);
-  await expectLatency(page.locator(".written"), after.facts.write);
+  await expectLatency(page.locator(".written"), after.facts["write with local reads"]);
+  expect(after.facts).toMatchObject(before.facts);
   await expectFault(page, "restart with local reads");
 
   const { member, facts } = await next("Kill a reader");
   expect(ms(facts["longest write"])).toBeGreaterThanOrEqual(250);
-  expect(facts.lease).toMatch(/^0 of [1-9]\d* stale$/);
+  expect(facts["lease in this step"]).toMatch(/^0 of [1-9]\d* stale$/);
   await expectFault(page, `member ${member} killed`);
   await expect(page.locator(".timeline .track .slow").last()).toBeVisible();
   expect((await checkSavedHistory(page)).verdict).toBe("ok");
+});
+
+test("writes with and without local reads are timed at the same leader, and shown together", { tag: "@long" }, async ({ page, start }) => {
+  const { endpoints } = await open(page, start("playground"));
+  await expect(() => run(["--endpoints", endpoints, "transfer-leader", "3"])).toPass();
+  const leader = page.getByRole("button", { name: /^Member \d, leader/ }).locator("b");
+  await expect(leader).toHaveText("3");
+
+  const before = await step(page, "Every member reads locally");
+  await expect.soft(leader).toHaveText("2");
+  const { facts } = await step(page, "Turn local reads on");
+  await expect.soft(leader).toHaveText("2");
+  expect(facts).toMatchObject(before.facts);
+  // A busy machine adds to the latencies, so only a lower bound is certain: the round trip to the farthest member.
+  expect(ms(facts["write with local reads"])).toBeGreaterThanOrEqual(120);
 });

@@ -1,9 +1,10 @@
 // The playground's controls, and what it leaves behind.
 
-import { existsSync, readFileSync, readdirSync } from "node:fs";
+import { copyFileSync, existsSync, readFileSync, readdirSync } from "node:fs";
 import { dirname } from "node:path";
+import { pathToFileURL } from "node:url";
 
-import { checkSavedHistory, open } from "./support/playground.js";
+import { checkSavedHistory, open, save, step } from "./support/playground.js";
 import { run } from "./support/program.js";
 import { expect, test } from "./support/test.js";
 
@@ -62,21 +63,93 @@ test("no value is called current while the page shows a later write", async ({ p
 test("a hostile value appears as text, and the checker notices that the playground never wrote it", async ({ page, start }) => {
   const { cell, endpoints } = await open(page, start("playground"));
   const hostile = Buffer.concat([Buffer.from(`<img src=x>"'\x07`), Buffer.from([0xff])]);
-  // The playground overwrites the value within a quarter of a second, so a reader may miss it.
-  await expect(async () => {
-    await run(["--endpoints", endpoints, "put", "playground/counter", "-"], hostile);
-    await expect(page.getByRole("status")).toContainText("<img src=x>", { timeout: 100 });
-  }).toPass({ intervals: [0] });
+  await run(["--endpoints", endpoints, "put", "playground/counter", "-"], hostile);
+  await expect(page.getByRole("status")).toContainText("<img src=x>");
   await expect(page.getByRole("status")).toContainText(/\d+ violation.*x07.*xff.*never written/);
   await expect(page.locator("img")).toHaveCount(0);
   expect((await checkSavedHistory(page)).verdict).toBe("violated");
 
   await expect(cell("linearizable", 1).locator("b")).toHaveText(/^\d+$/);
-  await expect(async () => {
-    await page.getByRole("button", { name: "Start over" }).click();
-    await expect(page.getByRole("status")).toContainText("No violations", { timeout: 3000 });
-  }).toPass();
+  await page.getByRole("button", { name: "Start over" }).click();
+  await expect(page.getByRole("status")).toContainText("No violations");
 });
+
+test("every edit of the counter is a violation, also if no reader sees it", { tag: "@long" }, async ({ page, start }) => {
+  const { endpoints } = await open(page, start("playground"));
+  for (const edit of [...Array(6).fill(["put", "playground/counter", "mine"]), ["del", "playground/counter"]]) {
+    await expect(page.getByRole("status")).toContainText("No violations");
+    await run(["--endpoints", endpoints, ...edit]);
+    await expect(page.getByRole("status")).toHaveAttribute("data-verdict", "violated");
+    await page.getByRole("button", { name: "Start over" }).click();
+  }
+});
+
+test("starting over starts a killed member", { tag: "@long" }, async ({ page, start }) => {
+  const { cell } = await open(page, start("playground"));
+  await choose(page, 2, /^Kill/);
+  await expect(cell("eventual", 2)).toContainText("no connection");
+
+  await page.getByRole("button", { name: "Start over" }).click();
+  await expect(cell("linearizable", 2)).toContainText("current");
+});
+
+test("a member that restarts while it is cut off is said to need a majority", { tag: "@long" }, async ({ page, start }) => {
+  const { cell } = await open(page, start("playground"));
+  // Only the leader is sure to have a write in its log that no majority has confirmed.
+  await page.getByRole("button", { name: "Cut off the leader" }).click();
+  const member = Number(await page.getByRole("button", { name: /old leader/ }).locator("b").innerText());
+  await choose(page, member, /^Restart/);
+
+  await expect(cell("eventual", member)).toContainText("not ready");
+  await cell("eventual", member).click();
+  await expect(page.getByRole("dialog")).toContainText("a majority has confirmed its log");
+});
+
+test("a report that is saved minutes later has the page's verdict, and says that it is an excerpt", { tag: "@long" }, async ({ page, start }, info) => {
+  test.setTimeout(900_000);
+  // Five members fill the journal soonest.
+  await open(page, start("playground", "--nodes", "5"));
+  for (const name of ["A slow clock", "Cut it off"]) await step(page, name);
+  await page.getByRole("button", { name: "Leave" }).click();
+
+  // The page is closed between the looks, because drawing it for minutes would take most of the processor time.
+  const url = page.url();
+  const hasDroppedReads = async () => {
+    await page.goto(url);
+    const hasDropped = (await page.locator(".verdict").innerText()).includes("Saving keeps");
+    if (!hasDropped) await page.goto("about:blank");
+    return hasDropped;
+  };
+  await expect.poll(hasDroppedReads, { intervals: [30_000], timeout: 700_000 }).toBe(true);
+
+  const [excused] = (await page.getByRole("status").innerText()).match(/\d+ stale lease reads?/) ?? ["no excuse"];
+  const path = info.outputPath("report.html");
+  copyFileSync(await save(page, "Save report"), path);
+  await page.goto(pathToFileURL(path).href);
+  await expect(page.locator("#verdict .verdict")).toContainText(new RegExp(`\\b${excused.replace("lease", "`?lease`?")}`));
+  await expect(page.getByRole("heading", { level: 1 })).toContainText("excerpt");
+});
+
+test("on a phone, five members' counters have room for five digits", { tag: "@long" }, async ({ page, start }) => {
+  await page.setViewportSize({ width: 360, height: 740 });
+  const { cell } = await open(page, start("playground", "--nodes", "5"));
+  const overflow = await cell("linearizable", 1).evaluate((cell) => {
+    const value = cell.appendChild(Object.assign(document.createElement("b"), { textContent: "10000" }));
+    return value.scrollWidth - value.clientWidth;
+  });
+  expect(overflow).toBe(0);
+});
+
+/**
+ * Chooses an item from a member's menu.
+ * @param {import("@playwright/test").Page} page
+ * @param {number} member
+ * @param {RegExp} name
+ */
+async function choose(page, member, name) {
+  await page.getByRole("button", { name: `Member ${member}, ` }).click();
+  await page.getByRole("button", { name }).click();
+}
 
 test("unknown members and stories are refused, and so are requests without the token", async ({ request, start }) => {
   const url = new URL(await start("playground").url());

@@ -23,6 +23,7 @@ use super::{
     Playground,
     cluster::Fault,
     judge::{Checked, off_thread},
+    stories,
     view::{Frame, ReadView, Setup},
 };
 use crate::server::{Events, Exact, Problem};
@@ -42,10 +43,7 @@ pub fn router(playground: Arc<Playground>) -> Router {
         .route("/playground/heal", post(heal))
         .route("/playground/story", post(choose_story))
         .route("/playground/next", post(async |State(playground): Shared| playground.narrator.go_on()))
-        .route(
-            "/playground/start-over",
-            post(async |State(playground): Shared| playground.judge.start_over()),
-        )
+        .route("/playground/start-over", post(start_over))
         .route("/playground/history", get(history))
         .route("/playground/report", get(report))
         .with_state(playground)
@@ -84,6 +82,10 @@ async fn end(State(playground): Shared, Json(fault): Json<Fault>) -> Result<(), 
 
 async fn heal(State(playground): Shared) -> Result<(), Problem> {
     playground.cluster.heal().await.map_err(problem)
+}
+
+async fn start_over(State(playground): Shared) -> Result<(), Problem> {
+    stories::start_over(&playground).await.map_err(|why| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, why))
 }
 
 #[derive(Deserialize)]

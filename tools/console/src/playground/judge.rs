@@ -1,15 +1,19 @@
 //! Runs the checker on the journal, again and again.
 //!
 //! Reads that the journal is about to drop get a last check, whose result stays in the verdict. The verdict
-//! therefore covers every read since the start, although only the last minutes can be saved.
+//! therefore covers every read since the start, although a saved history has only the last minutes, and the
+//! earlier ones that decide the verdict.
 
-use std::{collections::BTreeMap, panic::resume_unwind, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, panic::resume_unwind, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_check::{Findings, Options, Verdict, headline::Conclusion};
+use quorate_check::{
+    Findings, History, Options, Verdict,
+    headline::{Conclusion, Label},
+};
 use serde::{Serialize, Serializer};
 use tokio::{
-    sync::Notify,
+    sync::{Mutex as AsyncMutex, Notify},
     task::spawn_blocking,
     time::{Instant, timeout},
 };
@@ -25,6 +29,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 /// A pause lasts this many times as long as the check before it, which bounds the checker's share of a processor.
 const PAUSE_FACTOR: u32 = 9;
 
+/// The number of dropped excerpts to keep for a saved history, besides the one that has made the verdict worse. Each
+/// takes a few megabytes. A history that lacks further ones says so.
+const EVIDENCE_MAX: usize = 4;
+
 /// What the checker has found.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Ruling {
@@ -38,10 +46,8 @@ pub struct Ruling {
     pub levels: BTreeMap<&'static str, Counts>,
     /// The number of reads whose value was too old to be checked.
     pub unchecked: u64,
-    /// How many seconds of reads a saved history has, if it does not have all of them.
-    pub saves_last_s: Option<u64>,
-    /// Whether the saved history is an earlier part, which has the first violation.
-    pub saves_violation: bool,
+    /// What a saved history has, if it does not have all reads. Its title has the same words.
+    pub saves: Option<String>,
 }
 
 /// The answered reads at one level.
@@ -65,11 +71,19 @@ pub struct Checked {
 #[derive(Default)]
 pub struct Judge {
     latest: Mutex<Ruling>,
-    /// The ruling on the reads that the journal has dropped.
-    earlier: Mutex<Option<Ruling>>,
-    /// The first dropped excerpt with a violation.
-    evidence: Mutex<Option<Arc<Checked>>>,
+    /// Locked while reads move here from the journal, so that a saved history finds them in one of the two.
+    dropped: AsyncMutex<Dropped>,
     restart: Notify,
+}
+
+/// What remains of the reads that the journal has dropped.
+#[derive(Default)]
+struct Dropped {
+    /// `None` if no read has been dropped.
+    ruling: Option<Ruling>,
+    /// The excerpts that have left a mark on the headline, oldest first.
+    evidence: Vec<History>,
+    lacks_evidence: bool,
 }
 
 impl Judge {
@@ -83,15 +97,16 @@ impl Judge {
     }
 
     /// Returns the history to save.
-    pub async fn history(&self, journal: &SharedJournal) -> Arc<Checked> {
-        let evidence = self.evidence.lock().clone();
-        match evidence {
-            Some(evidence) => evidence,
-            None => {
-                let excerpt = journal.lock().excerpt();
-                Arc::new(check(excerpt).await)
-            }
+    pub async fn history(&self, journal: &SharedJournal) -> Checked {
+        let dropped = self.dropped.lock().await;
+        let mut excerpt = journal.lock().excerpt();
+        excerpt.prepare_to_save(&dropped.evidence);
+        if let Some(words) = dropped.describe_saved(&excerpt) {
+            excerpt.history.about.title = format!("An excerpt from the playground: {words}");
         }
+        drop(dropped);
+
+        check(excerpt).await
     }
 
     /// Keeps the ruling current, forever.
@@ -101,30 +116,56 @@ impl Judge {
             self.rule(journal).await;
             let pause = PAUSE_MIN.max(began.elapsed() * PAUSE_FACTOR);
             if timeout(pause, self.restart.notified()).await.is_ok() {
+                let mut dropped = self.dropped.lock().await;
                 journal.lock().clear();
-                (*self.earlier.lock(), *self.evidence.lock()) = (None, None);
+                *dropped = Dropped::default();
             }
         }
     }
 
     /// Checks the journal once, and keeps it within its bound.
     pub async fn rule(&self, journal: &SharedJournal) {
+        let mut dropped = self.dropped.lock().await;
         let retired = journal.lock().retire();
         if let Some(retired) = retired {
-            let checked = check(retired).await;
-            self.earlier.lock().get_or_insert_default().add(&checked);
-            if checked.findings.verdict() == Verdict::Violated {
-                self.evidence.lock().get_or_insert(Arc::new(checked));
-            }
+            dropped.add(check(retired).await);
         }
+
         let excerpt = journal.lock().excerpt();
-        let checked = check(excerpt).await;
-        let earlier = self.earlier.lock().clone();
-        let saves_last_s = earlier.is_some().then_some(checked.excerpt.span / SECOND);
-        let saves_violation = self.evidence.lock().is_some();
-        let mut ruling = Ruling { saves_last_s, saves_violation, ..earlier.unwrap_or_default() };
-        ruling.add(&checked);
+        let saves = dropped.describe_saved(&excerpt);
+        let mut ruling = Ruling { saves, ..dropped.ruling.clone().unwrap_or_default() };
+        drop(dropped);
+
+        ruling.add(&check(excerpt).await);
         *self.latest.lock() = ruling;
+    }
+}
+
+impl Dropped {
+    fn add(&mut self, checked: Checked) {
+        let ruling = self.ruling.get_or_insert_default();
+        let before = ruling.verdict;
+        ruling.add(&checked);
+
+        let label = Conclusion::new(&checked.excerpt.history, &checked.findings).headline().label;
+        if matches!(label, Label::Ok | Label::Void) {
+            return;
+        }
+        if self.evidence.len() < EVIDENCE_MAX || ruling.verdict > before {
+            self.evidence.push(checked.excerpt.history);
+        } else {
+            self.lacks_evidence = true;
+        }
+    }
+
+    /// Says what a history has that is saved from the journal's `latest` reads. Returns `None` if it has all reads.
+    fn describe_saved(&self, latest: &Excerpt) -> Option<String> {
+        let earlier = match (self.evidence.is_empty(), self.lacks_evidence) {
+            (true, _) => "",
+            (false, false) => ", and the earlier minutes that decide the verdict",
+            (false, true) => ", and only some of the earlier minutes that decide the verdict",
+        };
+        self.ruling.is_some().then(|| format!("the last {} s{earlier}", latest.span / SECOND))
     }
 }
 

@@ -90,14 +90,14 @@ pub async fn run(cluster: &Cluster, journal: &SharedJournal) {
 
 /// Writes 1, 2, 3, … to the leader. No number is sent twice, so each value names its write.
 async fn count(cluster: &Cluster, journal: &SharedJournal, written: &Notify) {
-    let (mut actor, key) = (Actor::new(journal, "counter", TIMEOUT), Text::from(COUNTER));
+    let mut actor = Actor::new(journal, "counter", TIMEOUT);
     let mut faults = cluster.fault_changes();
     for number in 1..=u64::MAX {
         let began = Instant::now();
         let running = || cluster.ids().into_iter().find(|id| cluster.status(*id).role != Role::Down);
         let member = cluster.leader().map(|(leader, _)| leader).or_else(running).unwrap_or(1);
         // The journal has the error.
-        let _ = actor.write(cluster.client(member), &key, number.to_string().into()).await;
+        let _ = actor.count(cluster.client(member), number).await;
         written.notify_one();
 
         // A fault that begins or ends is followed by a write at once, which shows its whole effect.

@@ -8,7 +8,7 @@ use quorate_client::{Client, api::KvApi, recipes::LockGuard};
 use quorate_types::{CallOptions, Consistency, Error, Guard, KeyRange, KeyValue, Level, Put, Range, Route};
 
 use super::SharedJournal;
-use crate::escaped::Escaped;
+use crate::{escaped::Escaped, playground::workload::COUNTER};
 
 /// Longer values are cut. Only another client can write one, and a thousand copies of it would fill the memory.
 const VALUE_BYTES_MAX: usize = 48;
@@ -62,6 +62,37 @@ impl Actor {
         let put = put(key, &value);
         let write = self.begin(Action::Write { key: key.clone(), value }, None);
         let answer = client.put_with(put, self.options()).await;
+        self.end_write(write, answer.map(|answer| Seen::from(&answer)))
+    }
+
+    /// Sets the counter. If that replaces anything but the last acknowledged write, the replaced value is recorded as a
+    /// read. The checker thus sees another client's edit, even if no reader came in time.
+    pub async fn count(&mut self, client: &Client, number: u64) -> Result<(), Error> {
+        let (key, value) = (Text::from(COUNTER), Text::from(number.to_string()));
+        let put = Put { prev_kv: true, ..put(&key, &value) };
+        let write = self.begin(Action::Write { key: key.clone(), value }, None);
+        let answer = client.put_with(put, self.options()).await;
+
+        if let Ok(answer) = &answer {
+            let replaced = answer.result.as_ref().map(found);
+            let mut journal = self.journal.lock();
+            let expected = journal.acknowledged().map(|write| write.revision);
+            if replaced.as_ref().map(|found| found.mod_revision) != expected {
+                // The read overlaps the write, so it needs a process of its own.
+                let number = journal.next_number();
+                let read = Operation {
+                    index: number,
+                    process: number,
+                    session: number,
+                    ret: journal.now(),
+                    action: Action::Read { key, found: Some(replaced) },
+                    outcome: Outcome::Ok,
+                    level: Some(Level::Linearizable),
+                    ..write.clone()
+                };
+                journal.end_read(read, None, false);
+            }
+        }
         self.end_write(write, answer.map(|answer| Seen::from(&answer)))
     }
 

@@ -1,6 +1,6 @@
 //! Cuts histories out of the journal that the checker can judge on their own.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use quorate_check::{
     History,
@@ -17,11 +17,30 @@ const FAULT_MARGIN: Nanos = 10 * SECOND;
 
 /// A span of reads, with the writes, faults and leaders that explain them.
 pub struct Excerpt {
+    /// Its times are those of the journal.
     pub history: History,
     /// The time from the first read to the last.
     pub span: Nanos,
     /// The number of reads that were left out, because the journal no longer has the writes behind them.
     pub unchecked: u64,
+}
+
+impl Excerpt {
+    /// Adds earlier excerpts' histories, oldest first, and moves the whole to the start of its clock.
+    pub fn prepare_to_save(&mut self, earlier: &[History]) {
+        // Excerpts share some writes and faults. The latest copy is the one that knows how they ended.
+        let (mut operations, mut faults, mut leaders) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        for part in earlier.iter().chain([&self.history]) {
+            operations.extend(part.operations.iter().map(|it| ((it.call, it.index), it.clone())));
+            faults.extend(part.faults.iter().map(|it| ((it.from, it.what.clone()), it.clone())));
+            leaders.extend(part.leaders.iter().map(|it| (it.at, *it)));
+        }
+
+        self.history.operations = operations.into_values().collect();
+        self.history.faults = faults.into_values().collect();
+        self.history.leaders = leaders.into_values().collect();
+        start_at_zero(&mut self.history);
+    }
 }
 
 impl Journal {
@@ -57,8 +76,7 @@ impl Journal {
         operations.extend(reads.iter().map(|read| read.operation.clone()));
         operations.sort_by_key(|operation| (operation.call, operation.index));
         let (faults, leaders) = (self.faults_during(from, to), self.leaders_during(from, to));
-        let mut history = History { about: self.about(), operations, faults, leaders, ..History::default() };
-        start_at_zero(&mut history);
+        let history = History { about: self.about(), operations, faults, leaders, ..History::default() };
         Excerpt { history, span: to - from, unchecked: (count - reads.len()) as u64 }
     }
 
@@ -90,9 +108,8 @@ impl Journal {
     fn faults_during(&self, from: Nanos, to: Nanos) -> Vec<Fault> {
         let faults =
             self.faults.values().map(|entry| Fault { to: entry.effect_ended(), ..entry.fault.clone() });
-        faults
-            .filter(|fault| fault.from <= to && fault.to.is_none_or(|end| end + FAULT_MARGIN >= from))
-            .collect()
+        let lingers = |end: Nanos| end >= self.cleared && end + FAULT_MARGIN >= from;
+        faults.filter(|fault| fault.from <= to && fault.to.is_none_or(lingers)).collect()
     }
 
     fn leaders_during(&self, from: Nanos, to: Nanos) -> Vec<Leadership> {

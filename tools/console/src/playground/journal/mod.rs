@@ -55,7 +55,7 @@ pub type Cell = (&'static str, NodeId);
 #[derive(Clone, Debug)]
 pub struct Read {
     pub operation: Operation,
-    /// `None` for the reads of a story.
+    /// `None` for a read that the grid does not show, such as a story's.
     pub cell: Option<Cell>,
     /// `Some` if the read is stale.
     pub missed: Option<Missed>,
@@ -230,7 +230,11 @@ impl Journal {
                 self.faults.values_mut().for_each(|entry| entry.note_current(member, &operation));
             }
         }
-        self.reads.push_back(Read { operation, cell, missed, is_local });
+
+        // A read that began before the user started over may have met a fault that has been forgotten.
+        if operation.call >= self.cleared {
+            self.reads.push_back(Read { operation, cell, missed, is_local });
+        }
     }
 
     fn missed(&self, read: &Operation, member: NodeId) -> Option<Missed> {

@@ -3,6 +3,7 @@
 use quorate_check::{
     Verdict,
     format::{self, jsonl},
+    headline::Conclusion,
     history::{Found, Outcome, Seen},
 };
 
@@ -104,6 +105,27 @@ async fn a_violation_stays_in_the_verdict_and_can_be_saved_after_its_read_is_dro
     let ruling = run.judge.ruling();
     assert_eq!((ruling.verdict, ruling.levels["linearizable"].stale), (Some(Verdict::Violated), 1));
     assert_eq!(run.verdict_of_saved_history().await, Verdict::Violated);
+}
+
+#[tokio::test]
+async fn a_saved_excerpt_has_the_excused_reads_of_all_dropped_parts() {
+    let mut run = Run::new();
+    run.journal.lock().begin_fault(Injected::SlowClock { member: 2 }.describe());
+    // An hour ahead of the journal's real clock.
+    run.round = 3_600 * SECOND / ROUND;
+    for _ in 0..2 {
+        run.play(10, [u64::MAX; 2]).await;
+        run.read(Level::Lease, 2, run.round - 1);
+        run.play(READS_MAX as u64 / 3, [u64::MAX; 2]).await;
+    }
+    assert!(run.journal.lock().reads.iter().all(|read| read.missed.is_none()));
+
+    let (ruling, saved) = (run.judge.ruling(), run.judge.history(&run.journal).await);
+    let conclusion = Conclusion::new(&saved.excerpt.history, &saved.findings);
+    let headline = Conclusion { operations: None, ..conclusion }.headline();
+    assert_eq!(headline, ruling.conclusion.headline());
+    assert!(headline.text.contains("2 stale"), "{}", headline.text);
+    assert!(saved.excerpt.history.about.title.ends_with(&ruling.saves.unwrap()));
 }
 
 #[tokio::test]

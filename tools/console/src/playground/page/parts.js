@@ -11,6 +11,7 @@ const ICONS = {
   stale: "M8 2a6 6 0 100 12A6 6 0 008 2zM8 5v3.2l2 1.3",
   failed: "M4 4l8 8M12 4l-8 8",
   wrong: "M8 2.2L14.3 13.3H1.7zM8 6.6v2.8M8 11.3v.1",
+  excused: "M8 2a6 6 0 100 12A6 6 0 008 2zM8 5v3.4M8 10.9v.1",
 };
 
 const GAP = 8;

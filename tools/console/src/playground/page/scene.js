@@ -5,9 +5,6 @@ import { card, drawer, toned } from "./parts.js";
 
 /** @import {Panel, Part} from "./types.js" */
 
-/** The number of earlier states that a part lists. */
-const EARLIER_MAX = 4;
-
 /** @returns {Panel} */
 export function scenePanel() {
   const tiles = el("div", { class: "tiles" });
@@ -30,6 +27,6 @@ function tile({ name, states }) {
     { "data-part": name, "data-tone": now?.tone ?? "plain" },
     el("h3", {}, name),
     now && toned(now.tone, now.label),
-    earlier.slice(0, EARLIER_MAX).map(({ label }) => el("small", {}, label)),
+    earlier.map(({ label }) => el("small", {}, label)),
   );
 }

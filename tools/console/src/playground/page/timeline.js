@@ -6,7 +6,7 @@ import { showRead } from "./detail.js";
 import { card } from "./parts.js";
 import { LEVELS, staleTone } from "./words.js";
 
-/** @import {Band, Panel, Part, Run, Setup, Timeline} from "./types.js" */
+/** @import {Band, Panel, Run, Setup, Timeline} from "./types.js" */
 /** @typedef {{level: string, member: number, at: number}} Target A read, named by its time. */
 
 const SPAN_MS = 60_000;
@@ -49,20 +49,16 @@ export function timelinePanel(setup) {
 
   const latest = el("button", { class: "link" }, "Explain the last stale read");
   latest.addEventListener("click", () => browse(latest.getBoundingClientRect(), stale, stale.length - 1));
-  const parts = el("div", { class: "parts" });
-  const counter = lane("Writes", writes);
-  const lanes = [lane("Faults", faults), lane("Leader", leaders), parts, counter, ...levels.map(({ element }) => element), lane("", axis())];
+  const lanes = [lane("Faults", faults), lane("Leader", leaders), lane("Writes", writes), ...levels.map(({ element }) => element), lane("", axis())];
   return {
     element: card("timeline", "The last minute", [latest, legend()], el("div", { class: `lanes of-${setup.members.length}` }, lanes)),
     update(frame, shown) {
       levels.forEach(({ level, element }) => (element.hidden = !shown.includes(level)));
-      counter.hidden = shown.length === 0;
       if (!frame.timeline) return;
       [timeline, now] = [frame.timeline, frame.now];
       const msPerPixel = SPAN_MS / faults.clientWidth;
       drawBands(faults, timeline.faults, now, msPerPixel);
-      fill(parts, frame.scene.map((part) => partLane(part, now, msPerPixel)));
-      drawBands(leaders, timeline.leaders, now);
+      drawBands(leaders, timeline.leaders, now, msPerPixel);
       drawRuns(writes, timeline.writes, now);
       for (const { level, tracks } of levels.filter(({ element }) => !element.hidden)) {
         tracks.forEach((track, i) => drawRuns(track, timeline.reads[level]?.[setup.members[i]] ?? [], now, level));
@@ -79,18 +75,6 @@ export function timelinePanel(setup) {
  */
 function lane(name, track) {
   return el("div", { class: "lane" }, el("span", {}, name), track);
-}
-
-/**
- * @param {Part} part
- * @param {number} now
- * @param {number} msPerPixel
- */
-function partLane({ name, states }, now, msPerPixel) {
-  const bands = states.map((state, i) => ({ ...state, to: states[i + 1]?.from ?? null }));
-  const track = el("div", { class: "track states", "data-part": name });
-  drawBands(track, bands.filter(({ to }) => to === null || to > now - SPAN_MS), now, msPerPixel);
-  return lane(name, track);
 }
 
 function axis() {
@@ -117,12 +101,12 @@ function span(from, to, now) {
  * @param {HTMLElement} track
  * @param {Band[]} bands
  * @param {number} now
- * @param {number} [msPerPixel] If given, a label that does not fit into its band stands before it.
+ * @param {number} msPerPixel A label that does not fit into its band stands before it.
  */
-function drawBands(track, bands, now, msPerPixel = 0) {
+function drawBands(track, bands, now, msPerPixel) {
   /** @type {number[]} When the last band of each row ends. */
   const ends = [];
-  const elements = bands.map(({ label, from, to, tone }) => {
+  const elements = bands.map(({ label, from, to }) => {
     const labelMs = (label.length * CHARACTER_PX + PADDING_PX) * msPerPixel;
     const rowFrom = (/** @type {number} */ start) => [...ends, -Infinity].findIndex((end) => end <= start);
     const hasRoomBefore = from - labelMs > now - SPAN_MS && rowFrom(from - labelMs) < ROWS_MAX;
@@ -131,7 +115,7 @@ function drawBands(track, bands, now, msPerPixel = 0) {
     const row = Math.min(rowFrom(isShort ? from - labelMs : from), ROWS_MAX - 1);
     ends[row] = to ?? Infinity;
     const style = { ...span(from, to ?? now, now), "--row": String(row) };
-    return el("span", { class: isShort ? "band short" : "band", title: label, "data-tone": tone, style }, el("span", {}, label));
+    return el("span", { class: isShort ? "band short" : "band", title: label, style }, el("span", {}, label));
   });
   fill(track, elements).style.setProperty("--rows", String(Math.max(1, ends.length)));
 }

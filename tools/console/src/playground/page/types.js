@@ -5,10 +5,10 @@
  * @typedef {{id: string, title: string, teaser: string, unfolds: string | null, steps: Step[], lesson: string}} Story
  * @typedef {{members: number[], endpoints: string[], key: string, lease_ms: number, stories: Story[]}} Setup
  *
- * @typedef {"good" | "stale" | "failed" | "wrong" | "plain"} Tone
+ * @typedef {"good" | "stale" | "failed" | "wrong" | "excused" | "plain"} Tone
  * @typedef {{label: string, value: string, error: string | null, tone: Tone}} Fact
  * @typedef {{id: string, step: number, observed: {text: string, facts: Fact[]} | null, surprise: string | null}} Progress
- * @typedef {{name: string, states: {label: string, tone: Tone, from: number}[]}} Part
+ * @typedef {{name: string, states: {label: string, tone: Tone}[]}} Part
  *
  * @typedef {{kind: string, member?: number, a?: number, b?: number, from?: number, to?: number}} Fault
  * @typedef {{id: number, role: string, term: number, revision: number, lease_left_ms: number, region: string | null}} Member
@@ -19,7 +19,7 @@
  * @typedef {{read: Read | null, typical_ms: number | null, waiting_ms: number | null}} Cell
  * @typedef {{written: string | null, write_ms: number | null, write_error: string | null, cells: Record<string, Cell[]>}} Grid
  *
- * @typedef {{label: string, from: number, to: number | null, tone?: Tone}} Band
+ * @typedef {{label: string, from: number, to: number | null}} Band
  * @typedef {{kind: "good" | "stale" | "slow" | "failed", from: number, last: number, to: number, stale_ms: number}} Run
  * @typedef {{faults: Band[], leaders: Band[], writes: Run[], reads: Record<string, Record<number, Run[]>>}} Timeline
  *
@@ -30,8 +30,7 @@
  * @property {{label: "ok" | "excused" | "unknown" | "void" | "violated", text: string}} headline
  * @property {Record<string, Counts>} levels
  * @property {number} unchecked
- * @property {number | null} saves_last_s
- * @property {boolean} saves_violation
+ * @property {string | null} saves
  *
  * @typedef {object} Frame
  * @property {number} now

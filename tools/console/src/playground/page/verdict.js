@@ -8,7 +8,7 @@ import { counted, staleTone, time } from "./words.js";
 /** @import {Counts, Panel, Ruling, Setup, Tone} from "./types.js" */
 
 /** @type {Record<Ruling["headline"]["label"], Tone>} */
-const TONES = { ok: "good", excused: "wrong", unknown: "stale", void: "stale", violated: "wrong" };
+const TONES = { ok: "good", excused: "excused", unknown: "stale", void: "stale", violated: "wrong" };
 
 /**
  * @param {Setup} setup
@@ -16,8 +16,9 @@ const TONES = { ok: "good", excused: "wrong", unknown: "stale", void: "stale", v
  */
 export function verdictPanel(setup) {
   const [headline, rows, scope] = [el("div", { class: "headline", role: "status" }), el("tbody"), el("p", { class: "scope" })];
-  const drawHeadline = drawer(headline, (/** @type {ReturnType<typeof judge>} */ { tone, title, text }) => [
+  const drawHeadline = drawer(headline, (/** @type {ReturnType<typeof judge>} */ { tone, title, rest, text }) => [
     toned(tone, prose(title)),
+    rest && el("p", {}, prose(`${rest}.`)),
     text.map((paragraph) => el("p", {}, paragraph)),
   ]);
   const drawRows = drawer(rows, (/** @type {[string, Counts][]} */ levels) => levels.map(row));
@@ -47,23 +48,25 @@ export function verdictPanel(setup) {
 /**
  * @param {Ruling} ruling
  * @param {string} key
- * @returns {{tone: Tone, title: string, text: string[]}}
+ * @returns {{tone: Tone, title: string, rest: string, text: string[]}}
  */
 function judge({ verdict, why, headline }, key) {
-  if (verdict === null) return { tone: "plain", title: "Nothing to check yet", text: [] };
+  if (verdict === null) return { tone: "plain", title: "Nothing to check yet", rest: "", text: [] };
 
-  const line = headline.label === "excused" ? `excused: ${headline.text}` : headline.text;
-  const title = line.charAt(0).toUpperCase() + line.slice(1);
+  // The card is narrow, so only the first words of the headline are bold.
+  const [first, ...others] = headline.label === "excused" ? ["excused", headline.text] : headline.text.split(". ");
+  const [title, rest] = [first.charAt(0).toUpperCase() + first.slice(1), others.join(". ")];
   const text = why === null ? [] : [why];
   if (verdict === "violated") text.push(`The checker knows only this page's writes. If you changed ${key} yourself, it has caught you.`);
-  return { tone: TONES[headline.label], title, text };
+  return { tone: TONES[headline.label], title, rest, text };
 }
 
 /** @param {[string, Counts]} entry */
-function row([level, { reads, stale, worst_ms }]) {
+function row([level, { reads, stale, excused, worst_ms }]) {
   const title = stale > 0 && `Up to ${time(worst_ms)} stale`;
-  const tone = staleTone(level, worst_ms);
-  const count = stale === 0 ? "0" : toned(tone, counted(stale), tone === "stale" && ", allowed");
+  const strict = staleTone(level, worst_ms);
+  const tone = strict === "wrong" && excused === stale ? "excused" : strict;
+  const count = stale === 0 ? "0" : toned(tone, counted(stale), tone === "stale" && ", allowed", tone === "excused" && ", excused");
   const cells = [el("td", {}, counted(reads)), el("td", { title, "data-stale": stale }, count)];
   return el("tr", { "data-level": level }, el("th", { scope: "row" }, el("code", {}, level)), cells);
 }
@@ -72,11 +75,10 @@ function row([level, { reads, stale, worst_ms }]) {
  * Says what the verdict and the saved files leave out.
  * @param {Ruling} ruling
  */
-function limits({ unchecked, saves_last_s, saves_violation }) {
-  const saved = saves_violation ? "the minutes with the violation" : `the last ${time(1000 * (saves_last_s ?? 0))}`;
+function limits({ unchecked, saves }) {
   const sentences = [
     unchecked > 0 && `${counted(unchecked, "read")} of values over an hour old went unchecked.`,
-    saves_last_s !== null && `Saving keeps ${saved}.`,
+    saves !== null && `Saving keeps an excerpt: ${saves}.`,
   ];
   return sentences.filter(Boolean).join(" ");
 }

@@ -23,7 +23,7 @@ const ERRORS = {
   lease_expired: ["lease expired", "The leader had not heard from a majority in time, so its lease had run out."],
   too_stale: ["too old", "The member could not prove that its data was recent enough."],
   wait_timeout: ["behind", "The member did not catch up with the client's last write in time."],
-  not_ready: ["not ready", "The member was sick, or still applying its log after a restart."],
+  not_ready: ["not ready", "After a restart, a member answers only once a majority has confirmed its log. It also refuses while its disk hangs."],
   deadline: ["timed out", "No answer came within a second."],
   connection: ["no connection", "The member was down, or had been silent for so long that the client hung up."],
   unknown_outcome: ["outcome unknown", "The write may or may not have been applied."],

@@ -66,18 +66,14 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
 
     // The user may have ended the delays.
     stage.inject(Fault::Regions).await?;
-    let (leader, since) = (stage.settle().await?, stage.now());
+    let leader = stage.settle().await?;
     let far = stage.far_from(leader);
     let latencies @ [_, lease, eventual] = measure(stage, far).await?;
-    let tally = stage.tally(Level::Eventual, since);
     let text = format!(
-        "At member {far} in {}, `lease` must ask the leader too, and took {}. `eventual` took {}, and {} of its {} \
-         answers at all members were stale.",
+        "At member {far} in {}, `lease` must ask the leader too, and took {}. `eventual` took {}.",
         region(far),
         time(lease),
         time(eventual),
-        tally.stale,
-        tally.answered,
     );
     stage.tell(text, facts(latencies)).await;
     Ok(())

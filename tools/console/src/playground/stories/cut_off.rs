@@ -62,9 +62,9 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     let healed = stage.now();
     let current = stage.read(Level::Linearizable, member, healed, is_current).await?;
     let text = format!(
-        "Member {member} was current again after {}. All reads so far:",
+        "Member {member} was current again after {}. The checker's verdict below counts the stale reads.",
         time(current.operation.ret - healed)
     );
-    stage.tell(text, LEVELS.map(|level| stage.tally(level, began).fact(level)).to_vec()).await;
+    stage.tell(text, Vec::new()).await;
     Ok(())
 }

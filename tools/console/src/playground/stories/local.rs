@@ -34,6 +34,10 @@ pub const STORY: Story = Story {
     play: |stage| Box::pin(play(stage)),
 };
 
+/// The leader of every step. The latency of a write depends on the leader's region, so only writes at the same leader
+/// can be compared. From Oregon, the farthest member is twice as far as the nearest majority.
+const LEADER: NodeId = 2;
+
 /// The number of reads that a step times.
 const SAMPLES: usize = 7;
 
@@ -42,7 +46,6 @@ const ATTEMPTS: usize = 4;
 
 /// The `lease` reads of a member far from the leader, and the writes at the same time.
 struct Measured {
-    leader: NodeId,
     reader: NodeId,
     /// How many of the [`SAMPLES`] reads the member answered alone.
     local_reads: usize,
@@ -57,9 +60,10 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
         "Member {} in {} must ask the leader in {} for every `lease` read. A write needs only the nearest majority.",
         before.reader,
         region(before.reader),
-        region(before.leader),
+        region(LEADER),
     );
-    stage.tell(text, before.facts("read via the leader")).await;
+    let before = before.facts("read via the leader", "write");
+    stage.tell(text, before.to_vec()).await;
 
     stage.set_local_reads(true).await?;
     let after = measure(stage, |measured| measured.local_reads > SAMPLES / 2).await?;
@@ -70,7 +74,7 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
         region(after.reader),
         after.local_reads,
     );
-    stage.tell(text, after.facts("local read")).await;
+    stage.tell(text, [before, after.facts("local read", "write with local reads")].concat()).await;
 
     let since = stage.now();
     let (reader, stall) = kill_reader(stage).await?;
@@ -78,6 +82,7 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
         "The leader could not know whether member {reader} still answers reads, so a write waited for its lease to end."
     );
     let stale = stage.tally(Level::Lease, since).fact(Level::Lease);
+    let stale = Fact { label: "`lease` in this step".to_owned(), ..stale };
     stage.tell(text, vec![Fact::new("longest write", time(stall), Tone::Stale), stale]).await;
     Ok(())
 }
@@ -85,8 +90,8 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
 /// Puts the members into three regions, and waits until the latest calls are `wanted`.
 async fn measure(stage: Stage<'_>, wanted: fn(&Measured) -> bool) -> Result<Measured, Surprise> {
     stage.inject(Fault::Regions).await?;
-    let leader = stage.settle().await?;
-    let reader = stage.far_from(leader);
+    stage.settle_with_leader(LEADER).await?;
+    let reader = stage.far_from(LEADER);
 
     let since = stage.now();
     let latest = |journal: &Journal| {
@@ -95,7 +100,6 @@ async fn measure(stage: Stage<'_>, wanted: fn(&Measured) -> bool) -> Result<Meas
         let reads: Vec<_> = answered.rev().take(SAMPLES).collect();
         let oldest = reads.get(SAMPLES - 1)?;
         Some(Measured {
-            leader,
             reader,
             local_reads: reads.iter().filter(|read| read.is_local).count(),
             read: median_latency(reads.iter().map(|read| &read.operation))?,
@@ -129,7 +133,7 @@ async fn kill_reader(stage: Stage<'_>) -> Result<(NodeId, Nanos), Surprise> {
 }
 
 impl Measured {
-    fn facts(&self, read: &str) -> Vec<Fact> {
-        vec![Fact::new(read, time(self.read), Tone::Plain), Fact::new("write", time(self.write), Tone::Plain)]
+    fn facts(&self, read: &str, write: &str) -> [Fact; 2] {
+        [Fact::new(read, time(self.read), Tone::Plain), Fact::new(write, time(self.write), Tone::Plain)]
     }
 }

@@ -90,6 +90,11 @@ impl Fact {
     }
 }
 
+/// Heals the cluster, and empties the verdict and the timeline. A story that is playing continues.
+pub async fn start_over(playground: &Playground) -> Result<(), String> {
+    Stage { playground }.start_over().await.map_err(|Surprise(why)| why)
+}
+
 /// Plays one story at a time. All open pages see the same one, because they share the cluster.
 #[derive(Default)]
 pub struct Narrator {
@@ -152,8 +157,6 @@ impl Narrator {
             stage.set_local_reads(false).await?;
             let Some(story) = story else { return Ok(()) };
 
-            // The cluster recovers first, so that no effect of an earlier fault reaches this story's verdict.
-            stage.settle().await?;
             stage.start_over().await?;
             (story.play)(stage).await
         };

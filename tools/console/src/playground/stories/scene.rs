@@ -1,13 +1,11 @@
 //! What the page shows instead of the grid, during a story that is not about the counter.
 
-use quorate_check::history::Nanos;
 use serde::Serialize;
 
 use super::Tone;
-use crate::playground::view::ms;
 
-/// The number of states that a part keeps. Other clients can add any number, so the oldest is dropped.
-const STATES_MAX: usize = 32;
+/// The number of states that the page has room for in a part. The oldest is dropped.
+const STATES_MAX: usize = 5;
 
 /// The parts of a story, such as a client or a lock. Most stories have none.
 #[derive(Clone, Default, Serialize)]
@@ -16,7 +14,7 @@ pub struct Scene(Vec<Part>);
 #[derive(Clone, Serialize)]
 struct Part {
     name: &'static str,
-    /// Oldest first. Each lasts until the next one begins.
+    /// Oldest first.
     states: Vec<State>,
 }
 
@@ -24,7 +22,6 @@ struct Part {
 struct State {
     label: String,
     tone: Tone,
-    from: f64,
 }
 
 impl Scene {
@@ -33,11 +30,11 @@ impl Scene {
     }
 
     /// Puts a part into a new state.
-    pub(super) fn set(&mut self, name: &str, label: String, tone: Tone, now: Nanos) {
+    pub(super) fn set(&mut self, name: &str, label: String, tone: Tone) {
         let part = self.0.iter_mut().find(|part| part.name == name).expect("the story has named its parts");
         if part.states.len() >= STATES_MAX {
             part.states.remove(0);
         }
-        part.states.push(State { label, tone, from: ms(now) });
+        part.states.push(State { label, tone });
     }
 }

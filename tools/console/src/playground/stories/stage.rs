@@ -3,7 +3,7 @@
 use std::{fmt::Display, time::Duration};
 
 use quorate_check::history::{self, FaultKind, Nanos, Outcome};
-use quorate_types::{Level, NodeId};
+use quorate_types::{CallOptions, Level, MemberChange, NodeId};
 use tokio::time::{sleep, timeout};
 
 use super::{Fact, Observed, Progress, Scene, Tone};
@@ -18,6 +18,7 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// How long one attempt of [`Stage::cut_off_leader`] waits.
 const ATTEMPT_TIME: Duration = Duration::from_secs(15);
+/// How often a story tries to cut off or to replace the leader.
 const ATTEMPTS: usize = 4;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -97,8 +98,12 @@ impl<'a> Stage<'a> {
         self.settle().await.map(drop)
     }
 
-    /// Empties the verdict and the timeline.
+    /// Heals the cluster, and empties the verdict and the timeline.
     pub async fn start_over(self) -> Result<(), Surprise> {
+        // The cluster recovers first, so that no effect of an earlier fault reaches the new verdict.
+        self.heal().await?;
+        self.settle().await?;
+
         let asked = self.now();
         self.playground.judge.start_over();
         self.until("the checker", |journal| (journal.cleared() >= asked).then_some(())).await
@@ -111,8 +116,7 @@ impl<'a> Stage<'a> {
 
     /// Shows the new state of a part of the scene.
     pub fn show(self, part: &str, state: impl Display, tone: Tone) {
-        let now = self.now();
-        self.playground.narrator.scene.lock().set(part, state.to_string(), tone, now);
+        self.playground.narrator.scene.lock().set(part, state.to_string(), tone);
     }
 
     /// Shows the result of the current step, and waits until the user asks for the next.
@@ -156,12 +160,29 @@ impl<'a> Stage<'a> {
         }
         let since = self.now();
         self.until("a healthy cluster", |journal| {
-            let answers = |member| journal.reads_in((Level::Lease.name(), member), since).any(is_current);
+            let serves =
+                |level: Level, member| journal.reads_in((level.name(), member), since).any(is_current);
+            let answers = |member| serves(Level::Lease, member) && serves(Level::Linearizable, member);
             let is_written = journal.acknowledged().is_some_and(|write| write.at > since);
             let (leader, _) = cluster.leader()?;
             (is_written && cluster.ids().into_iter().all(answers)).then_some(leader)
         })
         .await
+    }
+
+    /// Like [`Stage::settle`], but also makes `member` the leader.
+    pub async fn settle_with_leader(self, member: NodeId) -> Result<(), Surprise> {
+        for _ in 0..ATTEMPTS {
+            let leader = self.settle().await?;
+            if leader == member {
+                return Ok(());
+            }
+
+            // The next attempt shows whether this has worked.
+            let client = self.playground.cluster.client(leader);
+            let _ = client.change_members(MemberChange::Lead(member), false, CallOptions::default()).await;
+        }
+        Err(Surprise(format!("Member {member} did not become the leader.")))
     }
 
     /// Returns a member in another region than the leader.
