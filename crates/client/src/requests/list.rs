@@ -55,8 +55,6 @@ macro_rules! list_methods {
         /// Streams all pairs, or as many as the `limit` allows, at one revision. The timeout applies to each part of the
         /// stream. If a member fails, a client continues on another one.
         ///
-        /// A descending stream reads pages, each of which visits all remaining keys. It is slow for millions of keys.
-        ///
         /// # Errors
         /// The same as for any read. The stream can also end with [`Error::Compacted`] if its revision is compacted.
         pub fn stream(self) -> impl AsyncResult<PairStream<$pair>> {

@@ -26,16 +26,24 @@ use super::{
         digest::SetDigest,
         head::{self, Head},
     },
-    index::{Deleted, Index, build, cache::RecordCache},
+    index::{Deleted, Index, build, cache::RecordCache, tree::Order},
     leases::{Leases, journal::Journal},
-    read::{counts::Checkpoints, history::outline::Outlines, holds::Holds, noted_times::NotedTimes},
+    read::{
+        counts::{self, Checkpoints},
+        history::outline::Outlines,
+        holds::Holds,
+        noted_times::NotedTimes,
+    },
     times::RevisionTimes,
 };
 use crate::storage::Engine;
 
-/// The number of index keys visited each time the lock is taken. Visiting this many takes about 100 µs at
+/// The maximum number of index keys visited each time the lock is taken. Visiting this many takes about 100 µs at
 /// most.
-const CHUNK_KEYS: usize = 1024;
+pub(crate) const CHUNK_KEYS: usize = 1024;
+
+/// The size of a walk's first chunk. Later ones grow, so a reader that stops after a few keys pays for few.
+const FIRST_CHUNK_KEYS: usize = 16;
 
 /// A chunk of long keys ends at this size.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -286,8 +294,11 @@ pub(crate) struct Walk<'a> {
     revision: Revision,
     /// The number of changes of the next revision that the walk sees too.
     changes: u32,
+    order: Order,
     after: Option<Bytes>,
     chunk: vec::IntoIter<FoundKey>,
+    /// The number of keys to visit for the next chunk.
+    chunk_keys: usize,
     /// Whether `chunk` is the last one.
     done: bool,
     /// Whether the walk may read a compacted revision that is held. Never set when applying a command,
@@ -298,8 +309,22 @@ pub(crate) struct Walk<'a> {
 impl<'a> Walk<'a> {
     /// Starts after the key `after`, or at the start of the range.
     pub fn new(core: &'a Core, keys: &'a KeyRange, revision: Revision, after: Option<Bytes>) -> Self {
-        let chunk = Vec::new().into_iter();
-        Walk { core, keys, revision, changes: 0, after, chunk, done: false, uses_holds: false }
+        Walk {
+            core,
+            keys,
+            revision,
+            changes: 0,
+            order: Order::Ascending,
+            after,
+            chunk: Vec::new().into_iter(),
+            chunk_keys: FIRST_CHUNK_KEYS,
+            done: false,
+            uses_holds: false,
+        }
+    }
+
+    pub fn in_order(self, order: Order) -> Self {
+        Walk { order, ..self }
     }
 
     /// Walks over the keys as a transaction saw them after it had made this many changes to the revision.
@@ -317,6 +342,23 @@ impl<'a> Walk<'a> {
             true => published.check_held_or_readable(self.revision),
             false => published.check_readable(self.revision),
         }
+    }
+
+    /// Returns the first change that the walk does not see.
+    fn end(&self) -> RecordId {
+        RecordId { sub: self.changes, ..RecordId::after(self.revision) }
+    }
+
+    /// Counts all keys of the walk's range, wherever the walk stands. `check` can end a count that takes long.
+    pub fn count_all(&self, check: &dyn Fn() -> Result<(), ReadError>) -> Result<u64, ReadError> {
+        counts::count(&self.core.checkpoints, self.keys, self.end(), |keys| {
+            check()?;
+            let published = self.core.published.read();
+            self.check_readable(&published)?;
+
+            let (count, next) = published.index.count_before(keys, self.end(), CHUNK_KEYS);
+            Ok((count, next.map(Bytes::copy_from_slice)))
+        })
     }
 
     /// Visits up to [`CHUNK_KEYS`] keys under the lock. They are copied into one shared buffer.
@@ -337,10 +379,10 @@ impl<'a> Walk<'a> {
         } else {
             Deleted::Since(self.revision + 1)
         };
-        let end = RecordId { sub: self.changes, ..RecordId::after(self.revision) };
+        let (after, end) = (self.after.as_deref(), self.end());
         self.done = true;
-        for (key, meta) in published.index.range_before(self.keys, self.after.as_deref(), end, deleted) {
-            if visited == CHUNK_KEYS || buffer.len() >= CHUNK_BYTES {
+        for (key, meta) in published.index.range_before(self.keys, after, end, deleted, self.order) {
+            if visited == self.chunk_keys || buffer.len() >= CHUNK_BYTES {
                 self.done = false;
                 break;
             }
@@ -353,6 +395,7 @@ impl<'a> Walk<'a> {
             }
         }
         self.after = Some(Bytes::copy_from_slice(last));
+        self.chunk_keys = CHUNK_KEYS.min(4 * self.chunk_keys);
         drop(published);
         let buffer = Bytes::from(buffer);
         Ok(found.into_iter().map(|(span, meta)| FoundKey::committed(buffer.slice(span), meta)).collect())

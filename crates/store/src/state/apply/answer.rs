@@ -9,7 +9,7 @@
 
 use std::cell::Cell;
 
-use quorate_types::{KeyValue, Range, RangeResult};
+use quorate_types::{KeyValue, Range, RangeResult, Revision};
 
 use super::{
     Abort, Execution,
@@ -17,6 +17,7 @@ use super::{
 };
 use crate::state::{
     Operation, Outcome, Rejection, Rules,
+    command::is_range,
     core::FoundKey,
     read::{
         plan::drop_pairs,
@@ -95,14 +96,33 @@ impl Execution<'_> {
         let mut reader = self.batch.record_reader();
         let limits = AnswerLimits { pairs: bytes / PAIR_OVERHEAD_BYTES, bytes };
         let read = |found: &FoundKey| self.read(budget, &mut reader, found);
-        let mut result =
-            range::select(range, limits, self.visit(budget, &range.keys, range.revision)?, read)?;
+        let mut result = match self.count_for_page(budget, range)? {
+            Some(count) => {
+                let keys = self.batch.range(&range.keys, Revision::MAX).map(|found| Ok(found?));
+                range::select_page(range, limits, count, keys, read)?
+            }
+            None => range::select(range, limits, self.visit(budget, &range.keys, range.revision)?, read)?,
+        };
         // Even the first pair is dropped if earlier operations of the transaction have used up the
         // budget.
         let fits = result.kvs.iter().take_while(|pair| self.answer.reserve(pair)).count();
         result.more |= fits < result.kvs.len();
         result.kvs.truncate(fits);
         Ok(result)
+    }
+
+    /// Counts the keys of a range if its answer needs only the first of them. The budget is charged exactly as if
+    /// [`Execution::visit`] had yielded them all, because it decides the outcome of the command.
+    fn count_for_page(&self, budget: &Budget, range: &Range) -> Result<Option<u64>, Rejection> {
+        let is_ascending_page = range::is_page(range) && !range.descending;
+        if !is_ascending_page || range.revision != 0 || !is_range(&range.keys) {
+            return Ok(None);
+        }
+        let Some(count) = self.batch.count(&range.keys) else { return Ok(None) };
+
+        self.charge_just_deleted(budget, &range.keys)?;
+        budget.visit_one_by_one(count)?;
+        Ok(Some(count))
     }
 
     /// Reads the pairs that a change is about to replace, to return them as `prev_kv`.

@@ -14,13 +14,17 @@ pub mod cache;
 pub mod key_history;
 pub mod leased;
 mod run;
-pub mod tombstones;
+pub mod tree;
 
-use std::{collections::BTreeMap, iter, ops::Bound};
+use std::{iter, ops::Bound};
 
 use quorate_types::{KeyRange, LeaseId, Revision};
 
-use self::{key_history::KeyHistory, leased::LeasedKeys, tombstones::Tombstones};
+use self::{
+    key_history::KeyHistory,
+    leased::LeasedKeys,
+    tree::{Bounds, Item, Order, Tree},
+};
 use super::format::block::{RecordId, RecordMeta};
 
 /// The estimated overhead of a key in a tree, including unused room in the nodes and in its allocation.
@@ -60,6 +64,10 @@ pub(crate) struct Entry {
 impl Entry {
     fn existing(slot: Slot) -> Entry {
         Entry { slot, deletion: None }
+    }
+
+    fn deleted(item: &Item) -> Entry {
+        Entry { slot: item.slot, deletion: Some(item.change()) }
     }
 }
 
@@ -122,14 +130,15 @@ impl HistorySlab {
 
 /// All keys and their histories.
 ///
-/// Deleted keys remain until their deletion is compacted. They have their own tree, so that
-/// reads of the newest revision never visit them.
+/// Deleted keys remain until their deletion is compacted. They have their own tree, so that reads of the newest revision
+/// never visit them. Each member removes them at its own pace, so a command's [budget](crate::state::apply::budget)
+/// cannot count them. Reads of earlier revisions therefore visit only those that were deleted since.
 #[derive(Default)]
 pub(crate) struct Index {
-    /// The keys that exist at the newest revision.
-    keys: BTreeMap<Box<[u8]>, Slot>,
-    /// The keys whose last change is a tombstone.
-    deleted: Tombstones,
+    /// The keys that exist at the newest revision, each with the change since which it has existed.
+    keys: Tree,
+    /// The keys whose last change is a tombstone, each with that change. It is recorded here and not in the key's history.
+    deleted: Tree,
     histories: HistorySlab,
     pub leased: LeasedKeys,
     /// The sum of [`Index::key_bytes`] over all keys.
@@ -200,12 +209,12 @@ impl Index {
         // Move the key between the two trees, and reuse its allocation.
         if change.tombstone {
             self.live_bytes -= replaced.map_or(0, |_| KEY_BYTES + key.len());
-            let owned = self.keys.remove_entry(key).map_or_else(|| key.into(), |(owned, _)| owned);
-            self.deleted.insert(owned, slot, change.id());
+            let owned = self.keys.remove(key).or_else(|| self.deleted.remove(key));
+            self.deleted.insert(owned.unwrap_or_else(|| key.into()), slot, change.id());
         } else if replaced.is_none() {
             self.live_bytes += KEY_BYTES + key.len();
             let owned = known.and_then(|_| self.deleted.remove(key)).unwrap_or_else(|| key.into());
-            self.keys.insert(owned, slot);
+            self.keys.insert(owned, slot, change.id());
         }
 
         let old_lease = replaced.map_or(0, |replaced| replaced.lease);
@@ -215,7 +224,7 @@ impl Index {
 
     /// Returns the slot of an existing key's history if `newest` is its last change.
     pub fn slot_of(&self, key: &[u8], newest: RecordId) -> Option<Slot> {
-        let slot = *self.keys.get(key)?;
+        let slot = self.keys.get(key)?.slot;
         self.is_valid(&Hint { slot, newest }).then_some(slot)
     }
 
@@ -240,7 +249,8 @@ impl Index {
     }
 
     fn entry(&self, key: &[u8]) -> Option<Entry> {
-        self.keys.get(key).copied().map(Entry::existing).or_else(|| self.deleted.get(key))
+        let existing = self.keys.get(key).map(|item| Entry::existing(item.slot));
+        existing.or_else(|| self.deleted.get(key).map(Entry::deleted))
     }
 
     /// Returns a key's last change whose id is below `end`. The change can be a tombstone.
@@ -253,7 +263,7 @@ impl Index {
 
     /// Returns the newest change to a key, or `None` if the key does not exist.
     pub fn newest(&self, key: &[u8]) -> Option<RecordMeta> {
-        self.histories.get(*self.keys.get(key)?)?.newest()
+        self.histories.get(self.keys.get(key)?.slot)?.newest()
     }
 
     /// Returns the change to a key that is visible at a revision, or `None` if the key did not exist then.
@@ -263,7 +273,10 @@ impl Index {
 
     /// Returns the greatest key that exists at the newest revision.
     pub fn last_key(&self) -> Option<&[u8]> {
-        self.keys.iter().next_back().map(|(key, _)| &**key)
+        self.keys
+            .range((Bound::Unbounded, Bound::Unbounded), 0, Order::Descending)
+            .next()
+            .map(|item| &*item.key)
     }
 
     /// Iterates over the keys in a range, starting after the key `after`. Each key comes with its last change
@@ -276,18 +289,47 @@ impl Index {
         revision: Revision,
         deleted: Deleted,
     ) -> impl Iterator<Item = (&'a [u8], Option<RecordMeta>)> {
-        self.range_before(keys, after, RecordId::after(revision), deleted)
+        self.range_before(keys, after, RecordId::after(revision), deleted, Order::Ascending)
     }
 
-    /// Like [`Index::range`], but each key comes with its last change whose id is below `end`.
+    /// Like [`Index::range`], but in either order, and each key comes with its last change whose id is below `end`.
     pub fn range_before<'a>(
         &'a self,
         keys: &'a KeyRange,
         after: Option<&'a [u8]>,
         end: RecordId,
         deleted: Deleted,
+        order: Order,
     ) -> impl Iterator<Item = (&'a [u8], Option<RecordMeta>)> {
-        self.entries(keys, after, deleted).map(move |(key, entry)| (key, self.before(entry, end)))
+        let entries = self.entries(bounds(keys, after, order), 0, deleted, order);
+        entries.map(move |(key, entry)| (key, self.before(entry, end)))
+    }
+
+    /// Returns the number of keys in a range that exist at the newest revision.
+    pub fn count(&self, keys: &KeyRange) -> u64 {
+        self.keys.count(bounds(keys, None, Order::Ascending)) as u64
+    }
+
+    /// Counts the keys in a range that existed just before the change `end`. It visits only keys that have been created or
+    /// deleted since. If there are more than `visits_max`, it counts only up to the next of them, and returns that key too.
+    pub fn count_before<'a>(
+        &'a self,
+        keys: &'a KeyRange,
+        end: RecordId,
+        visits_max: usize,
+    ) -> (u64, Option<&'a [u8]>) {
+        let (start, stop) = bounds(keys, None, Order::Ascending);
+        let mut changed = self.entries((start, stop), end.main, Deleted::Since(end.main), Order::Ascending);
+
+        let (mut exist, mut existed) = (0, 0);
+        for (_, entry) in changed.by_ref().take(visits_max) {
+            exist += usize::from(entry.deletion.is_none());
+            existed += usize::from(self.before(entry, end).is_some_and(|change| !change.tombstone));
+        }
+
+        let next = changed.next().map(|(key, _)| key);
+        let unchanged = self.keys.count((start, next.map_or(stop, Bound::Excluded))) - exist;
+        ((unchanged + existed) as u64, next)
     }
 
     /// Iterates in order over the keys in a range that may have changed at revision `since` or later.
@@ -296,7 +338,7 @@ impl Index {
         keys: &'a KeyRange,
         since: Revision,
     ) -> impl Iterator<Item = (&'a [u8], Entry)> {
-        self.entries(keys, None, Deleted::Since(since))
+        self.entries(bounds(keys, None, Order::Ascending), 0, Deleted::Since(since), Order::Ascending)
     }
 
     /// Iterates in order over a key's changes whose id is `first` or higher.
@@ -309,23 +351,29 @@ impl Index {
         history.filter(move |change| Some(change.id()) != deletion).chain(deletion.map(RecordMeta::tombstone))
     }
 
-    /// Merges the existing and the deleted keys of a range.
+    /// Merges the deleted keys of a range with those that exist, and were created at revision `created_since` or later.
     fn entries<'a>(
         &'a self,
-        keys: &'a KeyRange,
-        after: Option<&'a [u8]>,
+        bounds: Bounds<'a>,
+        created_since: Revision,
         deleted: Deleted,
+        order: Order,
     ) -> impl Iterator<Item = (&'a [u8], Entry)> {
-        let bounds = bounds(keys, after);
-        let existing = bounds.into_iter().flat_map(|bounds| self.keys.range::<[u8], _>(bounds));
-        let mut existing = existing.map(|(key, slot)| (&**key, Entry::existing(*slot))).peekable();
+        let existing = self.keys.range(bounds, created_since, order);
+        let mut existing = existing.map(|item| (&*item.key, Entry::existing(item.slot))).peekable();
+
         let deleted = match deleted {
-            Deleted::Since(since) => bounds.map(|bounds| self.deleted.range(bounds, since)),
+            Deleted::Since(since) => Some(self.deleted.range(bounds, since, order)),
             Deleted::Skip => None,
         };
-        let mut deleted = deleted.into_iter().flatten().peekable();
+        let mut deleted =
+            deleted.into_iter().flatten().map(|item| (&*item.key, Entry::deleted(item))).peekable();
+
+        let is_ascending = order == Order::Ascending;
         iter::from_fn(move || match (existing.peek(), deleted.peek()) {
-            (Some((next, _)), Some((deleted_key, _))) if next < deleted_key => existing.next(),
+            (Some((next, _)), Some((deleted_key, _))) if (next < deleted_key) == is_ascending => {
+                existing.next()
+            }
             (_, Some(_)) => deleted.next(),
             (_, None) => existing.next(),
         })
@@ -355,18 +403,18 @@ impl Index {
     }
 }
 
-pub(crate) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+/// Returns the bounds of the keys of a range that follow `after` in this order.
+fn bounds<'a>(keys: &'a KeyRange, after: Option<&'a [u8]>, order: Order) -> Bounds<'a> {
+    let (start, end) = (&*keys.start, keys.end.as_deref());
+    let whole = (Bound::Included(start), end.map_or(Bound::Unbounded, Bound::Excluded));
 
-/// Converts a range to bounds for `BTreeMap::range`. Returns `None` for an empty range, because
-/// that method panics if the start is above the end.
-fn bounds<'a>(keys: &'a KeyRange, after: Option<&'a [u8]>) -> Option<Bounds<'a>> {
-    let start = match after {
-        Some(after) if after >= &*keys.start => Bound::Excluded(after),
-        _ => Bound::Included(&*keys.start),
-    };
-    let Some(end) = keys.end.as_deref() else { return Some((start, Bound::Unbounded)) };
-    let (Bound::Included(first) | Bound::Excluded(first)) = start else { return None };
-    (first < end).then_some((start, Bound::Excluded(end)))
+    match (after, order) {
+        (Some(after), Order::Ascending) if after >= start => (Bound::Excluded(after), whole.1),
+        (Some(after), Order::Descending) if end.is_none_or(|end| after < end) => {
+            (whole.0, Bound::Excluded(after))
+        }
+        _ => whole,
+    }
 }
 
 #[cfg(test)]
@@ -482,6 +530,36 @@ mod tests {
                 }
                 let recent = |changes: &[RecordMeta]| Vec::from_iter(changes.iter().filter(|it| it.main >= compacted).copied());
                 prop_assert_eq!(recent(&changes(&index, b"a")), recent(&list));
+            }
+        }
+    }
+
+    proptest! {
+        /// Each revision puts or deletes two keys, so a count can also end between them.
+        #[test]
+        fn a_count_agrees_with_the_keys_before_any_change(
+            changes in prop::collection::vec((b'a'..b'k', any::<bool>()), 1..40),
+            (compacted, visits_max) in (0..12u64, 1..5usize),
+        ) {
+            let (mut index, mut counts) = (Index::default(), Vec::new());
+            let keys = KeyRange::interval("b", Some("j".into()));
+            for (number, (key, deletes)) in (4..).zip(changes) {
+                let id = RecordId { main: number / 2, sub: number as u32 % 2 };
+                counts.push((id, index.range(&keys, None, Revision::MAX, Deleted::Skip).count() as u64));
+
+                let change = if deletes { tombstone(id.main) } else { put(id.main) };
+                index.insert(&[key], RecordMeta { sub: id.sub, ..change }, None);
+            }
+            (b'a'..b'k').for_each(|key| index.compact(&[key], compacted));
+
+            for (end, expected) in counts.into_iter().filter(|(end, _)| end.main > compacted) {
+                let (mut rest, mut total) = (Some(keys.clone()), 0);
+                while let Some(keys) = rest {
+                    let (count, next) = index.count_before(&keys, end, visits_max);
+                    total += count;
+                    rest = next.map(|next| KeyRange::interval(next.to_vec(), keys.end.clone()));
+                }
+                prop_assert_eq!(total, expected);
             }
         }
     }

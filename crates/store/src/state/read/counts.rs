@@ -1,128 +1,100 @@
-//! Counts the keys that follow a page, without visiting them again for every page.
+//! Counts the keys of a range at any revision.
 //!
-//! Each page of a listing reports how many keys are left. The keys at a revision never change, so the first count leaves
-//! *checkpoints* behind: some of the keys, each with the number of keys from there to the end. Later pages count only up
-//! to the next checkpoint.
+//! The index knows how many keys a range has now, so a count visits only those that have been created or deleted since its
+//! revision. If they are many, it takes several steps, and each page of a listing would repeat them. But the keys at a
+//! revision never change, so each step leaves a *checkpoint* behind: a key, with the number of keys from there to the end.
+//! Later pages count only up to the next checkpoint.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate_types::{KeyRange, Revision};
+use parking_lot::Mutex;
+use quorate_types::KeyRange;
 
-use crate::state::{
-    ReadError,
-    core::{Core, FoundKey},
-};
-
-/// The number of keys from one checkpoint to the next.
-const STRIDE_KEYS: u64 = 512;
+use crate::state::{ReadError, format::block::RecordId};
 
 /// Maximum size of all checkpoints. At this size they are discarded, and each running listing counts once more.
 const CHECKPOINTS_BYTES_MAX: usize = 4 << 20;
 
-/// The revision of a listing, and the end of its range. All its pages have these in common.
-type ListingId = (Revision, Option<Bytes>);
+/// The estimated memory of a checkpoint or a listing, apart from its key.
+const OVERHEAD_BYTES: usize = 128;
 
-/// A key, with the number of keys from it to the end of the range, itself included.
-#[derive(Clone)]
-struct Checkpoint {
-    key: Box<[u8]>,
-    rest: u64,
-}
+/// The first change that a listing does not see, and the end of its range. All its pages have these in common.
+type ListingId = (RecordId, Option<Bytes>);
 
-/// The checkpoints of recent listings. Those of one listing are in key order, and begin with the first key that was counted.
+/// The checkpoints of recent listings.
 #[derive(Default)]
 pub(crate) struct Checkpoints {
-    by_listing: BTreeMap<ListingId, Vec<Checkpoint>>,
+    /// For some keys of each listing, the number of keys from there to the end of the range.
+    by_listing: BTreeMap<ListingId, BTreeMap<Bytes, u64>>,
     /// The size of all checkpoints that were added, including those that have been replaced.
     bytes: usize,
 }
 
 impl Checkpoints {
-    /// Returns the listing's checkpoints from `key` on, or `None` if its keys have not been counted from there.
-    fn ahead_of(&self, listing: &ListingId, key: &[u8]) -> Option<&[Checkpoint]> {
-        let all = self.by_listing.get(listing)?;
-        let is_counted = *all.first()?.key <= *key;
-        is_counted.then(|| &all[all.partition_point(|checkpoint| *checkpoint.key < *key)..])
+    /// Returns the listing's first checkpoint from `key` on.
+    fn next(&self, listing: &ListingId, key: &Bytes) -> Option<(Bytes, u64)> {
+        let (key, rest) = self.by_listing.get(listing)?.range::<Bytes, _>(key..).next()?;
+        Some((key.clone(), *rest))
     }
 
-    fn add(&mut self, listing: ListingId, checkpoints: Vec<Checkpoint>) {
-        let key_bytes: usize = checkpoints.iter().map(|checkpoint| checkpoint.key.len()).sum();
-        let end_bytes = listing.1.as_ref().map_or(0, Bytes::len);
-        let bytes = size_of::<ListingId>() + end_bytes + size_of_val(&checkpoints[..]) + key_bytes;
+    fn add(&mut self, (moment, end): ListingId, checkpoints: Vec<(Bytes, u64)>) {
+        let keys = checkpoints.iter().map(|(key, _)| key).chain(&end);
+        let bytes: usize = keys.map(|key| OVERHEAD_BYTES + key.len()).sum();
         if self.bytes + bytes > CHECKPOINTS_BYTES_MAX {
             *self = Checkpoints::default();
         }
 
+        // The end is copied, because it is a slice of the whole request.
+        let listing = (moment, end.as_deref().map(Bytes::copy_from_slice));
         self.bytes += bytes;
-        self.by_listing.insert(listing, checkpoints);
+        self.by_listing.entry(listing).or_default().extend(checkpoints);
     }
 }
 
-/// Counts the keys that `walk` has left. It must be an unfiltered walk over `keys` at `revision`.
-pub(super) fn count_rest(
-    core: &Core,
+/// Counts the keys that existed just before the change `moment`. `step` counts the first keys of a range, and returns the
+/// key at which it has stopped, unless it has reached the end.
+pub(crate) fn count(
+    checkpoints: &Mutex<Checkpoints>,
     keys: &KeyRange,
-    revision: Revision,
-    walk: impl Iterator<Item = Result<FoundKey, ReadError>>,
+    moment: RecordId,
+    step: impl Fn(&KeyRange) -> Result<(u64, Option<Bytes>), ReadError>,
 ) -> Result<u64, ReadError> {
-    let mut walk = walk.peekable();
-    let Some(Ok(first)) = walk.peek() else { return count_until(walk, None) };
+    let listing = (moment, keys.end.clone());
+    let known = checkpoints.lock().next(&listing, &keys.start);
+    let (end, beyond) = known.map_or((keys.end.clone(), 0), |(key, rest)| (Some(key), rest));
 
-    // The end is copied, because it is a slice of the whole request.
-    let listing = (revision, keys.end.as_deref().map(Bytes::copy_from_slice));
-    let known = core.checkpoints.lock().ahead_of(&listing, &first.key).map(|ahead| ahead.first().cloned());
-    if let Some(next) = known {
-        return count_until(walk, next);
+    let (mut uncounted, mut count, mut passed) = (KeyRange { start: keys.start.clone(), end }, 0, Vec::new());
+    loop {
+        let (more, next) = step(&uncounted)?;
+        count += more;
+
+        let Some(next) = next else { break };
+        passed.push((next.clone(), count));
+        uncounted.start = next;
     }
 
-    let (mut passed, mut count) = (Vec::new(), 0_u64);
-    for found in walk {
-        let found = found?;
-        if count.is_multiple_of(STRIDE_KEYS) {
-            passed.push((Box::from(&*found.key), count));
-        }
-        count += 1;
+    let total = count + beyond;
+    if !passed.is_empty() {
+        let passed = passed.into_iter().map(|(key, before)| (key, total - before)).collect();
+        checkpoints.lock().add(listing, passed);
     }
-
-    if count > STRIDE_KEYS {
-        let checkpoints = passed.into_iter().map(|(key, before)| Checkpoint { key, rest: count - before });
-        core.checkpoints.lock().add(listing, checkpoints.collect());
-    }
-    Ok(count)
-}
-
-/// Counts the keys of `walk`, but visits none beyond the checkpoint.
-fn count_until(
-    walk: impl Iterator<Item = Result<FoundKey, ReadError>>,
-    checkpoint: Option<Checkpoint>,
-) -> Result<u64, ReadError> {
-    let mut count = 0;
-    for found in walk {
-        let found = found?;
-        if let Some(Checkpoint { key, rest }) = &checkpoint
-            && **key == *found.key
-        {
-            return Ok(count + rest);
-        }
-        count += 1;
-    }
-    Ok(count)
+    Ok(total)
 }
 
 #[cfg(test)]
 mod tests {
     use std::{cell::Cell, sync::Arc};
 
-    use quorate_types::{Delete, Limits, Op, OpResult, Range, RangeResult, Txn};
+    use quorate_types::{Delete, Limits, Op, OpResult, Range, RangeResult, Revision, Txn};
 
     use super::*;
     use crate::{
-        state::{Operation, Plan, StateMachine, testing::run},
+        state::{Operation, Plan, StateMachine, core::CHUNK_KEYS, testing::run},
         storage::MemoryEngine,
     };
 
-    const KEYS: u64 = 10 * STRIDE_KEYS;
+    const KEYS: u64 = 5 * CHUNK_KEYS as u64;
     const PAGE_KEYS: u64 = 100;
 
     fn key(number: u64) -> Bytes {
@@ -140,7 +112,7 @@ mod tests {
         Range { revision, limit: PAGE_KEYS, ..Range::new(KeyRange::interval(key(from), Some(key(to)))) }
     }
 
-    /// Reads a page in one of the ways that the APIs use, and calls the last argument for each key or value that it visits.
+    /// Reads a page in one of the ways that the APIs use. Calls the last argument for each key, value or step of a count.
     type Read = fn(&StateMachine, Range, &dyn Fn() -> bool) -> RangeResult;
 
     const READS: [Read; 2] = [
@@ -158,33 +130,83 @@ mod tests {
         },
     ];
 
+    /// Returns the result of a read, and the number of keys, values and steps that it has needed.
+    fn visited(read: Read, machine: &StateMachine, range: Range) -> (RangeResult, u64) {
+        let visits = Cell::new(0);
+        let result = read(machine, range, &|| {
+            visits.set(visits.get() + 1);
+            false
+        });
+        (result, visits.get())
+    }
+
+    fn delete(machine: &mut StateMachine, from: u64, to: u64) {
+        let keys = KeyRange::interval(key(from), Some(key(to)));
+        run(machine, Operation::Delete(Delete { keys, prev_kv: false }));
+    }
+
     #[test]
-    fn a_later_page_visits_few_keys_and_counts_all() {
+    fn a_work_queue_visits_no_key_beyond_its_job() {
         for read in READS {
             let mut machine = filled();
-            assert_eq!(read(&machine, page(0, KEYS, 0), &|| false).count, KEYS);
-            let keys = KeyRange::interval(key(1000), Some(key(2000)));
-            run(&mut machine, Operation::Delete(Delete { keys, prev_kv: false }));
+            delete(&mut machine, 0, 2000);
 
-            for from in (PAGE_KEYS..KEYS).step_by(PAGE_KEYS as usize) {
-                let visits = Cell::new(0);
-                let result = read(&machine, page(from, KEYS, 2), &|| {
-                    visits.set(visits.get() + 1);
-                    false
-                });
+            for job in 2000..2010 {
+                let taken_at = machine.reader().view().revision;
+                delete(&mut machine, job, job + 1);
 
-                assert_eq!((result.count, result.more), (KEYS - from, from + PAGE_KEYS < KEYS));
-                assert_eq!(result.kvs[0].key, key(from));
-                assert!(visits.get() <= 2 * PAGE_KEYS + STRIDE_KEYS + 1, "{visits:?} from {from}");
+                for (revision, first) in [(0, job + 1), (taken_at, job)] {
+                    let head = Range { limit: 1, ..page(0, KEYS, revision) };
+                    let tail = Range { descending: true, ..head.clone() };
+                    let count = Range { count_only: true, ..head.clone() };
+
+                    for (range, expected) in [(head, Some(first)), (tail, Some(KEYS - 1)), (count, None)] {
+                        let (result, visits) = visited(read, &machine, range);
+                        assert_eq!(result.kvs.first().map(|kv| kv.key.clone()), expected.map(key));
+                        assert_eq!((result.count, result.more), (KEYS - first, expected.is_some()));
+                        assert!(visits <= 3, "{visits}");
+                    }
+                }
             }
         }
     }
 
     #[test]
-    fn a_count_is_not_reused_for_another_revision_end_or_earlier_start() {
+    fn a_later_page_of_deleted_keys_counts_them_in_one_step() {
         for read in READS {
             let mut machine = filled();
-            run(&mut machine, Operation::Delete(Delete { keys: KeyRange::key(key(3000)), prev_kv: false }));
+            delete(&mut machine, 1000, KEYS);
+            let count = |from| visited(read, &machine, Range { count_only: true, ..page(from, KEYS, 2) });
+            assert_eq!(count(0).1, 5);
+
+            for from in (PAGE_KEYS..KEYS).step_by(PAGE_KEYS as usize) {
+                let (result, steps) = count(from);
+                assert_eq!((result.count, steps), (KEYS - from, 1));
+            }
+        }
+    }
+
+    #[test]
+    fn a_descending_page_merges_existing_and_deleted_keys_across_chunks() {
+        for read in READS {
+            let mut machine = filled();
+            for from in (0..300).step_by(14) {
+                delete(&mut machine, from, from + 7);
+            }
+
+            let result =
+                read(&machine, Range { descending: true, limit: 250, ..page(10, 290, 2) }, &|| false);
+            assert!(result.kvs.iter().map(|kv| kv.key.clone()).eq((40..290).rev().map(key)));
+            assert_eq!((result.count, result.more), (280, true));
+        }
+    }
+
+    #[test]
+    fn a_count_is_not_reused_for_another_revision_or_end() {
+        for read in READS {
+            let mut machine = filled();
+            delete(&mut machine, 3000, 3001);
+            delete(&mut machine, 0, KEYS);
 
             for (from, to, revision) in
                 [(2000, KEYS, 2), (0, KEYS, 2), (0, 4000, 2), (0, KEYS, 3), (9, 4000, 3)]

@@ -1,13 +1,13 @@
 //! Reads the pairs of one range page by page, in the requested order, however many they are.
 //!
-//! A listing in key order needs no memory between pages. Any other order needs the id of each record.
+//! A listing by ascending or descending key needs no memory between pages. Any other order needs the id of each record.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use quorate_types::{KeyValue, Range, Revision, SortBy};
 
-use super::{counts::count_rest, range, reader::StateReader};
+use super::{range, reader::StateReader};
 use crate::state::{
     ReadError,
     core::{Core, FoundKey, Walk},
@@ -69,12 +69,8 @@ pub(super) struct Counts {
 
 impl Query {
     fn walk<'a>(&'a self, core: &'a Core, after: Option<Bytes>) -> Walk<'a> {
-        Walk::new(core, &self.range.keys, self.at.revision, after).after_changes(self.at.changes).while_held()
-    }
-
-    /// Returns whether this may be one of several pages that a client reads at the same revision.
-    fn is_page(&self) -> bool {
-        range::is_page(&self.range) && self.range.limit > 0 && self.at.changes == 0
+        let walk = Walk::new(core, &self.range.keys, self.at.revision, after);
+        walk.in_order(range::order(&self.range)).after_changes(self.at.changes).while_held()
     }
 
     /// Returns the number by which a key is sorted. It is the same for all keys if another step orders them.
@@ -97,10 +93,8 @@ impl Query {
     ) -> Result<Vec<RecordId>, ReadError> {
         ranked.sort_by_key(|(rank, _)| *rank);
         let mut ids: Vec<_> = ranked.into_iter().map(|(_, id)| id).collect();
-        match self.range.sort_by {
-            SortBy::Key => ids.reverse(),
-            SortBy::Value => self.sort_by_value(core, &mut ids, check)?,
-            _ => {}
+        if self.range.sort_by == SortBy::Value {
+            self.sort_by_value(core, &mut ids, check)?;
         }
         Ok(ids)
     }
@@ -143,17 +137,18 @@ impl Listing {
             0 => u64::MAX,
             limit => limit,
         };
-        let sorts = limit > 0 && (range.sort_by != SortBy::Key || range.descending);
+        let sorts = limit > 0 && range.sort_by != SortBy::Key;
         let candidates_max = if query.sorts_page { limit.saturating_add(1) } else { u64::MAX };
         let (mut counts, mut ranked) = (Counts::default(), Vec::new());
-        let walk = query.walk(core, None).map(|found| check().and(found));
+        let walk = query.walk(core, None);
 
-        if query.is_page() {
-            let all = count_rest(core, &range.keys, query.at.revision, walk)?;
+        // Looking up a single key is faster than counting it.
+        if range::is_page(range) && range.keys.single().is_none() {
+            let all = walk.count_all(check)?;
             counts = Counts { all, matching: all };
         } else {
             for found in walk {
-                let meta = found?.meta;
+                let meta = check().and(found)?.meta;
                 counts.all += 1;
                 if range::matches(range, &meta) {
                     counts.matching += 1;

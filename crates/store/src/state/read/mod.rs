@@ -1,5 +1,5 @@
 //! Reads of the committed state. `reader` is the entry point, `range` shapes its answers, `counts` tells how many keys
-//! follow a page, `history` reads past events, and `holds` keeps compaction away from a revision that a scan is reading.
+//! a range has, `history` reads past events, and `holds` keeps compaction away from a revision that a scan is reading.
 //! `noted_times` tells more exactly when revisions were written.
 
 pub mod counts;

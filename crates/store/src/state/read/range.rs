@@ -1,7 +1,7 @@
 //! Filtering, sorting and limiting keys, for reads and for ranges inside a transaction.
 //!
-//! Keys are processed one at a time, in key order. A heap holds at most `limit` candidates for the answer, so
-//! memory is bounded by the size of the answer and not by that of the range.
+//! Unless the answer is a page, all keys are processed one at a time. A heap holds at most `limit` candidates for the
+//! answer, so memory is bounded by the size of the answer and not by that of the range.
 
 use std::{cmp::Ordering, collections::BinaryHeap};
 
@@ -11,6 +11,7 @@ use quorate_types::{KeyValue, Range, RangeResult, SortBy};
 use crate::state::{
     core::FoundKey,
     format::block::{Record, RecordMeta},
+    index::tree::Order,
 };
 
 /// Limits on one answer.
@@ -24,14 +25,23 @@ pub(crate) struct AnswerLimits {
 impl AnswerLimits {
     /// Returns the maximum number of pairs in the answer to `range`.
     fn pairs_for(&self, range: &Range) -> usize {
-        let requested = usize::try_from(range.limit).unwrap_or(usize::MAX);
-        if requested == 0 { self.pairs } else { requested.min(self.pairs) }
+        match usize::try_from(range.limit).unwrap_or(usize::MAX) {
+            _ if range.count_only => 0,
+            0 => self.pairs,
+            requested => requested.min(self.pairs),
+        }
     }
 }
 
-/// Returns whether a range asks for its first keys in ascending order, as each page of a listing does.
-pub(super) fn is_page(range: &Range) -> bool {
-    range.sort_by == SortBy::Key && !range.descending && !range.count_only && !range.has_revision_bounds()
+/// Returns whether a range asks only for its count and for its first keys, in the [order] of the index. Such a *page* is
+/// read without visiting the other keys.
+pub(crate) fn is_page(range: &Range) -> bool {
+    (range.sort_by == SortBy::Key || range.count_only) && !range.has_revision_bounds()
+}
+
+/// Returns the order in which to walk over a range. Unless the range is sorted by key, that order breaks its ties.
+pub(crate) fn order(range: &Range) -> Order {
+    if range.sort_by == SortBy::Key && range.descending { Order::Descending } else { Order::Ascending }
 }
 
 /// Returns whether a key passes the range's revision filters.
@@ -49,7 +59,7 @@ pub(crate) fn select<E>(
     keys: impl Iterator<Item = Result<FoundKey, E>>,
     mut read: impl FnMut(&FoundKey) -> Result<Record, E>,
 ) -> Result<RangeResult, E> {
-    let limit = if range.count_only { 0 } else { limits.pairs_for(range) };
+    let limit = limits.pairs_for(range);
     let (mut heap, mut held_bytes, mut key_bytes, mut count) = (BinaryHeap::new(), 0, 0, 0);
     for found in keys {
         let found = found?;
@@ -84,19 +94,17 @@ pub(crate) fn select<E>(
     Ok(RangeResult { kvs, count, more })
 }
 
-/// A faster [`select`] for a [page](is_page). It leaves the keys after the page to `count_rest`.
-pub(super) fn select_page<E, K: Iterator<Item = Result<FoundKey, E>>>(
+/// A faster [`select`] for a [page](is_page) of a range that has `count` keys. `keys` must be in the page's [order].
+pub(crate) fn select_page<E>(
     range: &Range,
     limits: AnswerLimits,
-    mut keys: K,
+    count: u64,
+    keys: impl Iterator<Item = Result<FoundKey, E>>,
     mut read: impl FnMut(&FoundKey) -> Result<Record, E>,
-    count_rest: impl FnOnce(K) -> Result<u64, E>,
 ) -> Result<RangeResult, E> {
-    let (mut kvs, mut bytes, mut count) = (Vec::new(), 0, 0);
-    for found in keys.by_ref().take(limits.pairs_for(range)) {
+    let (mut kvs, mut bytes) = (Vec::new(), 0);
+    for found in keys.take(limits.pairs_for(range)) {
         let found = found?;
-        count += 1;
-
         let pair = if range.keys_only {
             found.meta.to_pair(found.key, Bytes::new())
         } else {
@@ -109,8 +117,7 @@ pub(super) fn select_page<E, K: Iterator<Item = Result<FoundKey, E>>>(
         kvs.push(pair);
     }
 
-    count += count_rest(keys)?;
-    let more = count > kvs.len() as u64;
+    let more = !range.count_only && count > kvs.len() as u64;
     Ok(RangeResult { kvs, count, more })
 }
 

@@ -13,7 +13,6 @@ use quorate_types::{
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
-    counts,
     hash::{self, SliceHash},
     history,
     range::{self, AnswerLimits},
@@ -243,7 +242,7 @@ impl StateReader {
     }
 
     /// Reads a range like [`StateReader::range`], but stops with [`ReadError::Cancelled`] once `is_cancelled`
-    /// returns true. The callback is called for each key and each value, unless the range is a single key.
+    /// returns true. The callback is called for each key, value and step of a count, unless the range is a single key.
     pub fn cancellable_range(
         &self,
         range: &Range,
@@ -257,18 +256,17 @@ impl StateReader {
                 Some(key) => select_one(core, range, key, revision)?,
                 None => {
                     let mut reader = RecordReader::new(&*core.engine);
-                    let keys = Walk::new(core, &range.keys, revision, None)
-                        .map(|found| found.and_then(|found| check().map(|()| found)));
+                    let walk = Walk::new(core, &range.keys, revision, None).in_order(range::order(range));
+                    let count = range::is_page(range).then(|| walk.count_all(&check)).transpose()?;
+                    let keys = walk.map(|found| found.and_then(|found| check().map(|()| found)));
                     let read = |found: &FoundKey| {
                         check()?;
                         core.record(&mut reader, found, revision)
                     };
 
-                    if range::is_page(range) {
-                        let count_rest = |rest| counts::count_rest(core, &range.keys, revision, rest);
-                        range::select_page(range, limits, keys, read, count_rest)?
-                    } else {
-                        range::select(range, limits, keys, read)?
+                    match count {
+                        Some(count) => range::select_page(range, limits, count, keys, read)?,
+                        None => range::select(range, limits, keys, read)?,
                     }
                 }
             };
@@ -546,8 +544,8 @@ mod tests {
             testing::put(&mut machine, key);
         }
         let all = Range::new(KeyRange::all());
-        // The range visits three keys, and then reads three values.
-        for cancel_at in 1..=6 {
+        // The range counts its keys in one step, and then visits three keys and their values.
+        for cancel_at in 1..=7 {
             let checks = Cell::new(0);
             let read = machine.reader().cancellable_range(&all, &Limits::default(), || {
                 checks.set(checks.get() + 1);

@@ -280,6 +280,22 @@ impl ApplyBatch {
         })
     }
 
+    /// Counts the existing keys in a range, and visits only those that the batch has changed. Returns `None` if a sweep
+    /// overlaps the range.
+    pub(crate) fn count(&self, keys: &KeyRange) -> Option<u64> {
+        if self.sweeps.iter().any(|sweep| sweep.overlaps(keys)) {
+            return None;
+        }
+
+        let published = self.core.published.read();
+        let mut count = published.index.count(keys);
+        for (key, newest) in self.newest_changes(keys) {
+            count += u64::from(!newest.tombstone);
+            count -= u64::from(published.newest(key).is_some());
+        }
+        Some(count)
+    }
+
     /// Returns the existing keys in a range, unordered, or `None` if the range has more than `limit` keys.
     /// Deleted keys count until they are compacted: see [`ApplyBatch::uncompacted`].
     pub(crate) fn find_up_to(&self, keys: &KeyRange, limit: usize) -> Option<Vec<(Bytes, RecordMeta)>> {

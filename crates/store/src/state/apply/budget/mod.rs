@@ -104,6 +104,12 @@ impl Budget {
         self.spend(&self.visited, keys as u64, Limit::KeysVisited, self.allowance.visited)
     }
 
+    /// Has the same effect as counting each of these visited keys alone, until one exceeds the allowance.
+    pub fn visit_one_by_one(&self, keys: u64) -> Result<(), Rejection> {
+        let allowed = self.allowance.visited.saturating_sub(self.visited.get());
+        self.visit(keys.min(allowed + 1) as usize)
+    }
+
     /// Counts a key that the command deletes.
     pub fn delete(&self, key: &[u8]) -> Result<(), Rejection> {
         self.spend(&self.deleted, self.allowance.delete_cost(key), Limit::KeysDeleted, self.allowance.deleted)

@@ -132,6 +132,30 @@ fn a_transaction_that_repeatedly_scans_all_keys_is_refused() {
     assert_eq!(store.refused(repeated(Op::Range(sorted), 9)), Some(BYTES_READ_MAX));
 }
 
+/// A filter that every key passes makes a range visit its keys instead of counting them.
+#[test]
+fn a_counted_range_has_the_outcome_of_one_that_visits_its_keys() {
+    let outcome = |rules, times, min_mod_revision| {
+        let mut store = Store::with_keys(1000, 0);
+        store.rules = rules;
+
+        let first = Range { limit: 2, min_mod_revision, ..Range::new(KeyRange::prefix("k/")) };
+        let mut then_ops = vec![Op::Delete(Delete { keys: KeyRange::key(key(1)), prev_kv: false })];
+        then_ops.extend(std::iter::repeat_n(Op::Range(first), times));
+
+        // The same batch first deletes, overwrites and creates a key.
+        let txn = Operation::Txn(Txn { then_ops, ..Txn::default() });
+        store.apply([delete(KeyRange::key(key(0))), put(2, 0), put(1000, 0), txn])
+    };
+
+    // Each range is charged for 999 keys, and for the one that its transaction has deleted.
+    for (rules, times) in [(Rules::V2, 100), (Rules::V2, 101), (Rules::V3, 101)] {
+        let counted = outcome(rules, times, 0);
+        assert_eq!(matches!(counted, Outcome::Txn(_)), times == 100);
+        assert_eq!(counted, outcome(rules, times, 1));
+    }
+}
+
 #[test]
 fn the_newest_rules_serve_what_older_ones_refuse() {
     let mut store = Store::with_keys(KEYS_DELETED_MAX + 1, 0);
@@ -302,7 +326,7 @@ fn compacted_tombstones_do_not_slow_down_a_transaction() {
         };
         (0..5).map(timed).min()
     };
-    let full_budget = fastest(&mut store, etcd_counts(0, 1));
+    let full_budget = fastest(&mut store, compares(CompareTarget::Version(0), 1));
     for step in 1..=KEYS_VISITED_MAX / KEYS_DELETED_MAX {
         store.apply([delete(KeyRange::interval(key(0), Some(key(step * KEYS_DELETED_MAX).into())))]);
     }

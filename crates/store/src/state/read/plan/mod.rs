@@ -22,7 +22,7 @@ use crate::state::{
 /// An answer up to this size is read at once. A larger one is left in listings.
 const SMALL_ANSWER_BYTES_MAX: usize = 256 << 10;
 
-/// The maximum number of pairs in one answer that are not in key order. Each takes 16 bytes until it is sent.
+/// The maximum number of pairs in one answer that are not sorted by key. Each takes 16 bytes until it is sent.
 pub(crate) const SORTED_KEYS_MAX: usize = 3_000_000;
 
 /// The reads of a put, a delete or a transaction.
