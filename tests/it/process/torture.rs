@@ -45,6 +45,7 @@ fn a_run_opens_with_a_partition_finds_no_violation_and_writes_its_history_and_re
         torture(&["--duration", "12s", "--seed", "4", "--nemesis", "kill,pause,partition", "--tls"]);
     done.expect(0);
     assert_eq!(answer["verdict"], "ok");
+    assert_eq!(answer["threads"], 4, "this seed must test the thread pool");
     assert!(answer["operations"].as_u64() > Some(300), "{answer:#}");
     assert!(answer["faults_landed"].as_u64() >= Some(2), "{answer:#}");
     assert_eq!(answer["lost_with_fencing"], 0);

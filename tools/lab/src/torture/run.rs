@@ -1,6 +1,6 @@
 //! The phases of a run.
 
-use std::{fs, path::Path, sync::Arc, time::SystemTime};
+use std::{env, fs, path::Path, sync::Arc, time::SystemTime};
 
 use futures::future::LocalBoxFuture;
 use quorate_check::{self as check, History, Recording, Standard, history::About, report};
@@ -38,9 +38,25 @@ impl Options {
         if let Some(log_store) = &self.log_store {
             flags.extend(["--log-store", log_store]);
         }
-        flags.into_iter().map(str::to_owned).collect()
+
+        let threads = self.member_threads().map(|threads| format!("--threads={threads}"));
+        flags.into_iter().map(str::to_owned).chain(threads).collect()
+    }
+
+    /// Returns the number of threads of each member, if the run starts Quorate's members.
+    pub(super) fn member_threads(&self) -> Option<u16> {
+        if self.store != Store::Quorate || self.servers.is_some() || !self.starts_members() {
+            return None;
+        }
+
+        // Leave out the seed's lowest bit, which chooses the first of two drills.
+        let seeded = THREADS[(self.seed / 2 % THREADS.len() as u64) as usize];
+        env::var("QUORATE_THREADS").map_or(Some(seeded), |threads| threads.parse().ok())
     }
 }
+
+/// The seed chooses among these numbers of threads, so that runs on any machine test members with and without a thread pool.
+const THREADS: [u16; 3] = [1, 2, 4];
 
 /// Extra flags for `serve`. They make snapshots and log purges frequent, allow for small disks, and
 /// limit the memory that clients can use.

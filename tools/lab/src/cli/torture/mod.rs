@@ -49,7 +49,7 @@ pub struct TortureArgs {
     #[arg(long, value_name = "TIME")]
     #[arg(value_parser = duration_from(Duration::from_secs(5)))]
     pub duration: Option<Duration>,
-    /// Seed for the faults and the clients' operations [default: random, and printed]
+    /// Seed for the faults, the clients' operations and the members' number of threads [default: random, and printed]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
     /// Faults to inject [default: all; fewer with --client or --serve; none with --endpoints or --fault]

@@ -92,6 +92,9 @@ pub struct Summary {
     pub reasons: Vec<String>,
     /// The seed for all random choices.
     pub seed: u64,
+    /// The `--threads` of the members that the run has started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub threads: Option<u16>,
     /// The number of operations.
     pub operations: u64,
     /// Operations whose outcome is unknown.
@@ -175,6 +178,7 @@ impl Summary {
             verdict: Outcome::Ok,
             reasons: reasons(findings),
             seed: options.seed,
+            threads: options.member_threads(),
             operations: history.operations.len() as u64,
             unknown: live.unknown,
             faults: live.faults,
