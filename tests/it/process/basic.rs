@@ -45,7 +45,7 @@ async fn acknowledged_put(node: &NodeClient, prefix: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_member_serves_every_level_that_it_can_guarantee() {
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::start(Spec::default().with_pool()).await;
     let leader = cluster.leader().await;
     let revision = cluster.node(1).put("k", "v").await.expect("a write");
     let everywhere = [
@@ -268,7 +268,7 @@ async fn a_leader_that_receives_no_acknowledgements_serves_no_writes_or_strong_r
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resumed_leader_does_not_serve_reads_from_its_old_lease() {
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::start(Spec::default().with_pool()).await;
     let old = cluster.leader().await;
     cluster.node(old).put("k", "before").await.expect("a write");
     cluster.pause(old);
@@ -288,7 +288,7 @@ async fn a_resumed_leader_does_not_serve_reads_from_its_old_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_restart_loses_no_acknowledged_write() {
-    let mut cluster = Cluster::three().await;
+    let mut cluster = Cluster::start(Spec::default().with_pool()).await;
     let acknowledged = Acknowledged::default();
     let load = Load::start(&cluster, Workload::small("rolling/"), acknowledged.clone());
     for id in cluster.ids() {

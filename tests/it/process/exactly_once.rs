@@ -155,7 +155,7 @@ async fn count_writes_across_cuts(pipeline_above: usize) {
     let each = setting("QUORATE_RETRIED_WRITES", 600) / WRITERS;
     let flags = ["--snapshot-log-bytes", "16384", "--log-entries-kept", "20"];
     let flags = flags.map(str::to_owned).to_vec();
-    let mut cluster = Cluster::start(Spec { flags, ..Spec::default() }).await;
+    let mut cluster = Cluster::start(Spec { flags, ..Spec::default() }.with_pool()).await;
     let (client, cuts) = client_with_cuts(&cluster, pipeline_above);
     let coverage = Arc::new(Coverage::default());
     let mut writers = JoinSet::new();

@@ -88,7 +88,7 @@ async fn keep_alive_then_expire(client: Client, number: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_expire_neither_early_nor_late_when_the_leader_is_killed() {
-    let mut cluster = Cluster::three().await;
+    let mut cluster = Cluster::start(Spec::default().with_pool()).await;
     let client = connect(&cluster);
     let mut lives = JoinSet::new();
     (0..40).for_each(|number| drop(lives.spawn(keep_alive_then_expire(client.clone(), number))));

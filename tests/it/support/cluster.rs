@@ -64,6 +64,12 @@ impl Spec {
         let flags = ["--election-timeout-min", "700ms", "--election-timeout-max", "1s"];
         Spec { flags: flags.map(str::to_owned).to_vec(), ..Spec::default() }
     }
+
+    /// Gives the members a thread pool, which is the default only on machines with four or more processors.
+    pub fn with_pool(mut self) -> Spec {
+        self.flags.push("--threads=4".to_owned());
+        self
+    }
 }
 
 /// A delay for [`Cluster::start_with_sync_delays`] that outlasts any test.

@@ -43,7 +43,7 @@ use crate::support::{
 #[tokio::test(flavor = "multi_thread")]
 async fn every_reader_gets_every_event_once_while_its_member_is_killed() {
     let scale = Scale::from_environment();
-    let mut cluster = Cluster::three().await;
+    let mut cluster = Cluster::start(Spec::default().with_pool()).await;
     let readers = scale.start(&cluster).await;
     let load = scale.load(connect(&cluster), Duration::from_secs(scale.seconds));
     let kill = async {
@@ -131,7 +131,7 @@ async fn watch_at(cluster: &Cluster, id: NodeId, watch: Watch) -> tonic::Streami
 async fn a_follower_sends_every_event_even_those_from_a_snapshot() {
     let entries = setting("QUORATE_SNAPSHOT_ENTRIES", 3_000);
     let flags = ["--snapshot-log-bytes", "65536", "--log-entries-kept", "100"].map(str::to_owned).to_vec();
-    let cluster = Cluster::start(Spec { flags, proxied: true, ..Spec::default() }).await;
+    let cluster = Cluster::start(Spec { flags, proxied: true, ..Spec::default() }.with_pool()).await;
     let leader = cluster.leader().await;
     let away = cluster.ids().into_iter().find(|id| *id != leader).expect("three members");
     let mut stream = watch_at(&cluster, away, Watch::new(KeyRange::prefix("s/"))).await;
