@@ -24,6 +24,9 @@ const NODE_ITEMS_MIN: usize = 24;
 /// [`ENTRY_BYTES`](super::ENTRY_BYTES).
 const CAPACITY_STEP: usize = 8;
 
+/// A search skips this many items of a node at a time, before it compares single ones.
+const STRIDE: usize = 8;
+
 /// The start and the end of a range of keys. The range is empty if they are inverted.
 pub(crate) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
@@ -65,7 +68,7 @@ impl Tree {
     fn new(items: Vec<Item>, children: Vec<Tree>) -> Tree {
         let len = items.len() + children.iter().map(Tree::len).sum::<usize>();
         let mut node = Tree { items: fitted(items), children: fitted(children), len, newest: 0 };
-        node.update_newest();
+        node.newest = node.revisions().max().unwrap_or(0);
         node
     }
 
@@ -88,7 +91,7 @@ impl Tree {
 
     /// Counts the keys up to the first one for which `precedes` is false.
     fn count_first(&self, precedes: &impl Fn(&[u8]) -> bool) -> usize {
-        let at = self.items.partition_point(|item| precedes(&item.key));
+        let at = self.position(precedes);
         let Some(child) = self.children.get(at) else { return at };
         at + self.children[..at].iter().map(Tree::len).sum::<usize>() + child.count_first(precedes)
     }
@@ -125,8 +128,8 @@ impl Tree {
 
     /// Returns the places of this node that `bounds` covers. Child N has the place 2N, and item N follows it.
     fn places(&self, bounds: Bounds) -> RangeInclusive<usize> {
-        let first = self.items.partition_point(|item| precedes_start(&item.key, bounds));
-        let last = self.items.partition_point(|item| precedes_end(&item.key, bounds));
+        let first = self.position(|key| precedes_start(key, bounds));
+        let last = self.position(|key| precedes_end(key, bounds));
         2 * first..=2 * last
     }
 
@@ -191,19 +194,30 @@ impl Tree {
         }
 
         self.len -= 1;
-        if removed.main == self.newest {
-            self.update_newest();
+        if removed.main == self.newest && !self.revisions().any(|revision| revision == removed.main) {
+            self.newest = self.revisions().max().unwrap_or(0);
         }
         Some(removed)
     }
 
     fn search(&self, key: &[u8]) -> Result<usize, usize> {
-        self.items.binary_search_by(|item| (*item.key).cmp(key))
+        let at = self.position(|other| other < key);
+        if self.items.get(at).is_some_and(|item| *item.key == *key) { Ok(at) } else { Err(at) }
     }
 
-    fn update_newest(&mut self) {
-        let own = self.items.iter().map(|item| item.main);
-        self.newest = own.chain(self.children.iter().map(|child| child.newest)).max().unwrap_or(0);
+    /// Returns the position of the first item for whose key `precedes` is false.
+    ///
+    /// A binary search is several times slower in a large tree, because it waits for each of its cache misses. In a linear
+    /// search, the processor loads the next keys meanwhile.
+    fn position(&self, precedes: impl Fn(&[u8]) -> bool) -> usize {
+        let strides = self.items.chunks_exact(STRIDE).take_while(|items| precedes(&items[STRIDE - 1].key));
+        let skipped = STRIDE * strides.count();
+        skipped + self.items[skipped..].iter().take_while(|item| precedes(&item.key)).count()
+    }
+
+    /// Iterates over the revisions of the node's items, and the newest one of each child.
+    fn revisions(&self) -> impl Iterator<Item = Revision> {
+        self.items.iter().map(|item| item.main).chain(self.children.iter().map(|child| child.newest))
     }
 
     /// Splits the child at this position if it has too many items.

@@ -83,7 +83,7 @@ fn a_count_compares_few_keys() {
     });
 
     assert_eq!(count, 4321);
-    assert!(compared.get() <= 3 * 7, "{compared:?}");
+    assert!(compared.get() <= 3 * 2 * STRIDE, "{compared:?}");
 }
 
 #[test]
