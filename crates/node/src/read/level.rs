@@ -30,6 +30,7 @@ impl Reads {
             return Ok(self.partial_evidence(level, Level::Lease, Mechanism::LeaderLease, Some(index)));
         }
 
+        // A follower whose disk or CPU is too slow refuses the levels that would wait for it, so that the client moves on.
         let needs_proof = !matches!(level, Level::Eventual | Level::LeaderLocal);
         if needs_proof {
             self.leadership.check_is_fit_to_read(call)?;

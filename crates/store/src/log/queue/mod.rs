@@ -304,6 +304,7 @@ impl Inner {
             return Err(end.error());
         }
 
+        // An operation that would change nothing is not queued.
         if let Some(op) = op
             && self.view.check(&op)?
         {
