@@ -13,6 +13,7 @@ use quorate_common::{
         metadata::{REQUEST_ID, REQUEST_ID_BYTES_MAX, is_printable_id},
         v1,
     },
+    self_wakes::absorb_self_wakes,
 };
 use quorate_config::Config;
 use quorate_node::{Origin, TokenInUse, login::LoginOrigin};
@@ -347,7 +348,7 @@ where
 {
     let (sender, receiver) = mpsc::channel(1);
     let producer = trace::within(trace::current(), produce(sender));
-    let task = AbortOnDropHandle::new(tokio::spawn(pausable(producer)));
+    let task = AbortOnDropHandle::new(tokio::spawn(pausable(absorb_self_wakes(Box::pin(producer)))));
     stream::unfold(Some((receiver, task)), |state| async {
         let (mut receiver, task) = state?;
         if let Some(message) = receiver.recv().await {

@@ -12,6 +12,7 @@ pub mod env;
 pub mod log_limit;
 pub mod paths;
 pub mod pb;
+pub mod self_wakes;
 pub mod task;
 pub mod text_file;
 pub mod tls;

@@ -11,6 +11,7 @@ use bytes::{Buf, Bytes};
 use h2::{Reason, SendStream, server::SendResponse};
 use http::{HeaderMap, Response, StatusCode, header::CONTENT_TYPE};
 use http_body::{Body as _, Frame};
+use quorate_common::self_wakes::absorb_self_wakes;
 use tonic::{Code, Status, body::Body};
 
 use super::{
@@ -88,7 +89,7 @@ pub async fn answer(
     if !is_complete {
         let mut sender = BodySender { stream, memory, is_grpc, idle, stall: StallTimer::default() };
         // An error means that the client is no longer waiting for the answer.
-        let _ = sender.send(body).await;
+        let _ = absorb_self_wakes(pin!(sender.send(body))).await;
     }
     call.has_ended = true;
 }

@@ -10,10 +10,13 @@ use std::{
     },
 };
 
-use hyper_util::rt::TokioIo;
+use futures::future::BoxFuture;
+use hyper::rt::Executor;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::{BoxIo, CONNECT_TIMEOUT, Net, connect_within, handshake, resolve_within};
+use crate::self_wakes::absorb_self_wakes;
 
 /// Connects to one `host:port`.
 pub struct Dialer {
@@ -37,7 +40,7 @@ impl Dialer {
     /// Creates a channel that connects on first use, and reconnects if the connection breaks.
     pub fn channel(self: Arc<Self>) -> Channel {
         let endpoint = self.net.with_keepalive(Endpoint::from(self.uri.clone()).keep_alive_while_idle(true));
-        endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
+        endpoint.executor(ChannelTasks).connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
             let dialer = self.clone();
             async move { dialer.connect().await.map(TokioIo::new).inspect_err(|_| dialer.try_another()) }
         }))
@@ -55,5 +58,14 @@ impl Dialer {
         addrs.rotate_left(first);
         let (_, io) = connect_within(CONNECT_TIMEOUT, self.net.dial_any(&addrs)).await?;
         connect_within(CONNECT_TIMEOUT, handshake::complete(io)).await
+    }
+}
+
+/// Starts the tasks of a channel. Those that send a stream wake themselves for each message.
+struct ChannelTasks;
+
+impl Executor<BoxFuture<'static, ()>> for ChannelTasks {
+    fn execute(&self, task: BoxFuture<'static, ()>) {
+        TokioExecutor::new().execute(absorb_self_wakes(task));
     }
 }

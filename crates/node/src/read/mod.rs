@@ -18,6 +18,7 @@ mod touch;
 
 use std::sync::Arc;
 
+use quorate_common::self_wakes::absorb_self_wakes;
 use quorate_raft::{
     health::Health, log_store::LogStore, peer_clients::PeerClients, peers::Peers, read_lease::ReadLeases,
     state_machine::Applier, types::Raft,
@@ -82,8 +83,10 @@ impl Reads {
             touch_alerts: Default::default(),
         });
         let quorum_reads = mutants::inject(&reads, quorum_reads);
-        tasks.add("quorum reads", reads.clone().confirm_batches(Proof::Quorum, quorum_reads));
-        tasks.add("lease reads", reads.clone().confirm_batches(Proof::Lease, lease_reads));
+        let confirm =
+            |proof, joined| absorb_self_wakes(Box::pin(reads.clone().confirm_batches(proof, joined)));
+        tasks.add("quorum reads", confirm(Proof::Quorum, quorum_reads));
+        tasks.add("lease reads", confirm(Proof::Lease, lease_reads));
         tasks.add("staleness bounds", renewal::renew_staleness_bound(reads.clone()));
         tasks.add("alerts for watches", touch::alert_while_out_of_touch(reads.clone()));
         tasks.add_finite("readiness", recovery::become_ready(reads.clone(), handles.identity.clone()));
