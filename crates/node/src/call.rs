@@ -74,6 +74,9 @@ pub struct Patience {
     pub for_sickness: SickMember,
     /// Whether the call waits at an overloaded member, instead of being refused.
     pub queues: bool,
+    /// Whether a read holds a permit while it waits for the leader. That bounds such waits, but in an outage it can leave no
+    /// permit for the reads that need no leader.
+    pub waits_with_permit: bool,
 }
 
 /// How long a call waits for a leader.
@@ -97,8 +100,12 @@ pub enum SickMember {
 
 impl Patience {
     /// For the member's own calls, and for probes. They have no other member to ask.
-    pub const OWN: Patience =
-        Patience { for_leader: LeaderWait::FromCall, for_sickness: SickMember::Serves, queues: false };
+    pub const OWN: Patience = Patience {
+        for_leader: LeaderWait::FromCall,
+        for_sickness: SickMember::Serves,
+        queues: false,
+        waits_with_permit: true,
+    };
 
     /// etcd's clients do not repeat a refused call. Other gRPC clients expect the rest of a burst to wait, as it does
     /// behind HTTP/2's limit on calls.
@@ -110,7 +117,7 @@ impl Patience {
             Origin::EtcdClient(_) => (LeaderWait::FromCall, SickMember::Refuses, true),
             Origin::Peer { .. } => (LeaderWait::FromCall, SickMember::ServesUnlessStuck, false),
         };
-        Patience { for_leader, for_sickness, queues }
+        Patience { for_leader, for_sickness, queues, ..Patience::OWN }
     }
 
     /// Returns the patience for a call that must stay at this member.

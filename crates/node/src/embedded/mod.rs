@@ -87,8 +87,9 @@ impl ProgramState {
 /// The program's calls wait at an overloaded member.
 const PATIENCE: Patience = Patience { queues: true, ..Patience::OWN };
 
-/// A read leaves the wait for a leader to `retry`, where it holds no permit that a weaker read might need.
-const READ_PATIENCE: Patience = Patience { for_leader: LeaderWait::None, ..PATIENCE };
+/// A read leaves the wait for a leader to `retry`, and holds no permit that a weaker read might need in an outage.
+const READ_PATIENCE: Patience =
+    Patience { for_leader: LeaderWait::None, waits_with_permit: false, ..PATIENCE };
 
 impl Embedded {
     pub fn new(node: Node) -> Embedded {

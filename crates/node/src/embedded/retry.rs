@@ -38,10 +38,7 @@ impl Embedded {
         options: CallOptions,
         attempt: impl Fn(&Node, CallOptions) -> Reply<'_, T> + Send + Sync + 'static,
     ) -> Reply<'static, T> {
-        self.in_task(|embedded| async move {
-            let (node, call) = (&embedded.node, embedded.node.enter(options).await?);
-            Ok(embedded.retry(Kind::Other, &call, || attempt(node, call.step_options())).await?.output)
-        })
+        self.call_as(Kind::Other, options, attempt)
     }
 
     /// Makes a call in a task, without a retry.
@@ -59,19 +56,18 @@ impl Embedded {
         options: CallOptions,
         attempt: impl Fn(&Node, CallOptions) -> Reply<'_, T> + Send + Sync + 'static,
     ) -> Reply<'static, T> {
-        self.reader().in_task(move |embedded| async move {
-            let node = &embedded.node;
-            let (call, attempt) = (&node.enter(options).await?, &attempt);
+        self.reader().call_as(Kind::Read(consistency.level), options, attempt)
+    }
 
-            // An attempt holds a permit, so in an outage a proof without one goes first. That proof writes nothing.
-            let level = if consistency.level == Level::Log { Level::Linearizable } else { consistency.level };
-            let attempt = move || async move {
-                if node.is_contact_overdue() {
-                    node.inner.reads.prove_level(Consistency { level, ..consistency }, call).await?;
-                }
-                attempt(node, call.step_options()).await
-            };
-            Ok(embedded.retry(Kind::Read(level), call, attempt).await?.output)
+    fn call_as<T: Send + 'static>(
+        &self,
+        kind: Kind,
+        options: CallOptions,
+        attempt: impl Fn(&Node, CallOptions) -> Reply<'_, T> + Send + Sync + 'static,
+    ) -> Reply<'static, T> {
+        self.in_task(move |embedded| async move {
+            let (node, call) = (&embedded.node, embedded.node.enter(options).await?);
+            Ok(embedded.retry(kind, &call, || attempt(node, call.step_options())).await?.output)
         })
     }
 

@@ -50,7 +50,8 @@ impl Node {
     ) -> Result<LeaseInfo, Error> {
         let node = &self.inner;
         let mut call = self.enter(options).await?;
-        let _permit = node.admission.read_or_queue(&mut call).await?;
+        let permit = node.admission.read_or_queue(&mut call).await?;
+        let _permit = call.patience.waits_with_permit.then_some(permit);
         node.leadership.check_is_fit_to_read(&call)?;
 
         // Only the leader knows the remaining time.
@@ -123,7 +124,7 @@ impl Node {
             // Wait for other renewals first, so that the wait holds no permit.
             node.leases.gather_renewals(self.origin).await;
 
-            let permit = node.admission.urgent_read(&call)?;
+            let permit = call.patience.waits_with_permit.then_some(node.admission.urgent_read(&call)?);
             let request = LeaseRequest { lease, renew: true };
             let LeaseTime { read_index, remaining } = node.leases.lease_time(request, &call).await?;
 

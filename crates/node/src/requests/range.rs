@@ -3,7 +3,7 @@
 //! A read proves its level first: the state only moves forward, so it is then at least as new as the proof requires.
 
 use quorate_store::state::{self, Need, View};
-use quorate_types::{CallOptions, Consistency, Error, Evidence, Range, RangeAnswer, RangeResult};
+use quorate_types::{CallOptions, Consistency, Error, Evidence, Level, Range, RangeAnswer, RangeResult};
 use tokio::task::unconstrained;
 
 use crate::{Node, admission::Permit, call::Call};
@@ -30,8 +30,18 @@ impl Node {
         consistency: Consistency,
         call: &mut Call,
     ) -> Result<(Permit, Evidence), Error> {
-        let permit = unconstrained(self.inner.admission.read_or_queue(call)).await?;
-        Ok((permit, unconstrained(self.inner.reads.prove_level(consistency, call)).await?))
+        let (admission, reads) = (&self.inner.admission, &self.inner.reads);
+        if call.patience.waits_with_permit {
+            let permit = unconstrained(admission.read_or_queue(call)).await?;
+            return Ok((permit, unconstrained(reads.prove_level(consistency, call)).await?));
+        }
+
+        // The proof of `log` is a write, so it still needs the permit of one.
+        let write_permit =
+            if consistency.level == Level::Log { Some(admission.write_or_queue(call).await?) } else { None };
+        let proof = unconstrained(reads.prove_level(consistency, call)).await?;
+        drop(write_permit);
+        Ok((admission.read_or_queue(call).await?, proof))
     }
 
     pub(crate) fn answer_range(
