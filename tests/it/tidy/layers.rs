@@ -29,7 +29,7 @@ pub const CLIENT: Layers = Layers(&[
     ("recipes/", "waiter lock election keeper kept_lease registration holding tenure guard"),
     ("recipes/acquire/", "decision interruptions arrival mod"),
     ("recipes/", "candidate methods"),
-    ("recipes/once/", "time period job record retry mod"),
+    ("recipes/once/", "time period job record key retry attempt mod"),
     ("recipes/", "mod"),
     ("mirror/", "snapshot contact follower mod"),
     // The parts of a remote client.

@@ -7,7 +7,13 @@ use jiff::{Timestamp, tz::TimeZone};
 use quorate_types::{CallOptions, Error, ErrorClass, Put, error::printable};
 use tokio::time::Instant;
 
-use super::{LastRun, Success, job::Job, key_of, last_run, retry::retry, time::LocalTime};
+use super::{
+    job::Job,
+    key::{key_of, last_run},
+    record::{LastRun, Success},
+    retry::retry,
+    time::LocalTime,
+};
 use crate::{
     api::Api,
     recipes::{leaving::call_timeout, options::LockOptions, tenure::Tenure},

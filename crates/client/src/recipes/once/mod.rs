@@ -9,6 +9,7 @@
 
 mod attempt;
 mod job;
+mod key;
 mod period;
 mod record;
 mod retry;
@@ -16,52 +17,24 @@ mod time;
 
 use std::{future::pending, time::Duration};
 
-use bytes::Bytes;
-use quorate_types::{CallOptions, Error, KeyRange, Level, LockMode, Range, error::printable};
+use quorate_types::{Error, LockMode};
 
+pub use self::key::last_run;
 pub use self::period::{MONTH, YEAR};
 pub use self::record::{LastRun, RunState};
 #[doc(hidden)]
 pub use self::{
     attempt::{Due, JobAttempt, Start},
     job::Job,
-    record::{Success, is_record},
+    key::is_record,
+    record::Success,
 };
 use super::{
     acquire::{Policy, acquire, log_interruptions},
-    lock::check_name,
     options::LockOptions,
     tenure::Tenure,
 };
 use crate::api::Api;
-
-/// What follows the lock's name in the key of the record. That key is not under `<name>/`, because etcd's clients wait
-/// for every key there.
-const KEY_SUFFIX: &[u8] = b".last-run";
-
-/// Reads the last run under the lock `name`. Returns `None` if no job has run yet.
-///
-/// # Errors
-/// `Invalid` for an empty name, or if the key holds other data; any error from a linearizable read.
-pub async fn last_run<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Result<Option<LastRun>, Error> {
-    check_name(name)?;
-
-    let range = Range::new(KeyRange::key(key_of(name)));
-    let mut answer = api.range_with(range, Level::Linearizable.into(), options).await?;
-    let Some(kv) = answer.result.kvs.pop() else { return Ok(None) };
-
-    let Some(run) = LastRun::decode(&kv.value) else {
-        let key = printable(&kv.key);
-        return Err(Error::Invalid(format!(
-            "{key} is not the record of a run: delete it, or rename the lock"
-        )));
-    };
-    Ok(Some(run))
-}
-
-fn key_of(name: &[u8]) -> Bytes {
-    [name, KEY_SUFFIX].concat().into()
-}
 
 /// Implements [`LockRequest::once_per`](crate::requests::LockRequest::once_per).
 pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, E>>>(

@@ -215,11 +215,6 @@ impl LastRun {
     }
 }
 
-/// Whether a pair is the record of a run, and not an application's data.
-pub fn is_record(key: &[u8], value: &Bytes) -> bool {
-    key.ends_with(super::KEY_SUFFIX) && LastRun::decode(value).is_some()
-}
-
 // For `quorate lock`, which prints the record.
 #[doc(hidden)]
 impl LastRun {
