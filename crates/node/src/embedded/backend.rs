@@ -12,7 +12,7 @@ use quorate_common::env::Env;
 use quorate_store::state::{Operation, Outcome};
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Granted, KeptAlive, KeyValue, LeaseId,
-    LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Scan, Txn, TxnResult, Watch,
+    LeaseInfo, LeaseList, Level, Put, Range, RangeAnswer, Revision, Revoked, Scan, Txn, TxnResult, Watch,
     WriteAnswer,
 };
 use tokio::sync::Notify;
@@ -69,7 +69,7 @@ impl Backend for Embedded {
     }
 
     fn keep_alive(&self, lease: LeaseId, options: CallOptions) -> Reply<'_, KeptAlive> {
-        self.reader().call(options, move |node, options| node.keep_alive(lease, options))
+        self.reader(Level::Linearizable).call(options, move |node, options| node.keep_alive(lease, options))
     }
 
     fn time_to_live(
@@ -78,7 +78,8 @@ impl Backend for Embedded {
         after: Option<Bytes>,
         options: CallOptions,
     ) -> Reply<'_, LeaseInfo> {
-        self.reader().call(options, move |node, options| node.time_to_live(lease, after.clone(), options))
+        self.reader(Level::Linearizable)
+            .call(options, move |node, options| node.time_to_live(lease, after.clone(), options))
     }
 
     fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> Reply<'_, LeaseList> {

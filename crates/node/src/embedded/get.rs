@@ -5,7 +5,7 @@ use quorate_store::state;
 use quorate_types::{CallOptions, Consistency, Error, Level, Range, RangeAnswer};
 use tokio::task::unconstrained;
 
-use super::{Embedded, READ_PATIENCE, retry::Kind};
+use super::{Embedded, read_patience, retry::Kind};
 use crate::call::Call;
 
 impl Embedded {
@@ -27,7 +27,7 @@ impl Embedded {
         options: CallOptions,
     ) -> Result<RangeAnswer, Error> {
         let node = &self.node;
-        let mut call = Call { patience: READ_PATIENCE, ..node.enter(options).await? };
+        let mut call = Call { patience: read_patience(consistency.level), ..node.enter(options).await? };
         state::validate_range(&range, node.limits())?;
 
         let prove = || unconstrained(node.inner.reads.prove_level(consistency, &call));

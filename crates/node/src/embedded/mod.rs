@@ -26,7 +26,7 @@ use quorate_client::{
     uploads::Uploads,
 };
 use quorate_common::task::in_task;
-use quorate_types::Error;
+use quorate_types::{Error, Level};
 
 use self::{contention::Contention, leader_probe::LeaderProbe};
 use crate::{
@@ -87,9 +87,13 @@ impl ProgramState {
 /// The program's calls wait at an overloaded member.
 const PATIENCE: Patience = Patience { queues: true, ..Patience::OWN };
 
-/// A read leaves the wait for a leader to `retry`, and holds no permit that a weaker read might need in an outage.
-const READ_PATIENCE: Patience =
-    Patience { for_leader: LeaderWait::None, waits_with_permit: false, ..PATIENCE };
+/// A read holds no permit that a weaker read might need in an outage, and leaves the wait for a leader to `retry`. Only a
+/// bounded read waits by itself, because it gives up after its own `max_age`.
+fn read_patience(level: Level) -> Patience {
+    let for_leader =
+        if matches!(level, Level::Bounded { .. }) { LeaderWait::FromCall } else { LeaderWait::None };
+    Patience { for_leader, waits_with_permit: false, ..PATIENCE }
+}
 
 impl Embedded {
     pub fn new(node: Node) -> Embedded {
@@ -100,8 +104,8 @@ impl Embedded {
         &self.node.inner.program
     }
 
-    fn reader(&self) -> Embedded {
-        Embedded { node: Node { patience: READ_PATIENCE, ..self.node.clone() } }
+    fn reader(&self, level: Level) -> Embedded {
+        Embedded { node: Node { patience: read_patience(level), ..self.node.clone() } }
     }
 
     /// Runs a call in a task, so that it goes on while the program does not poll it. If the member ends meanwhile, the error

@@ -56,7 +56,7 @@ impl Embedded {
         options: CallOptions,
         attempt: impl Fn(&Node, CallOptions) -> Reply<'_, T> + Send + Sync + 'static,
     ) -> Reply<'static, T> {
-        self.reader().call_as(Kind::Read(consistency.level), options, attempt)
+        self.reader(consistency.level).call_as(Kind::Read(consistency.level), options, attempt)
     }
 
     fn call_as<T: Send + 'static>(
