@@ -5,11 +5,7 @@ use std::{cell::RefCell, ops::ControlFlow, time::Duration};
 
 use futures::future::{try_join, try_join_all};
 use libtest_mimic::{Failed, Trial};
-use quorate_client::{
-    Client, ClientBuilder,
-    api::LeaseApi,
-    recipes::{LockOptions, Recipes},
-};
+use quorate_client::{Client, ClientBuilder, api::LeaseApi};
 use quorate_common::env::random;
 use quorate_types::{CallOptions, Error, Grant, Route};
 use tokio::time::{Instant, sleep};

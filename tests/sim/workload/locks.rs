@@ -10,7 +10,6 @@ use std::{sync::Arc, time::Duration};
 use quorate_client::{
     Client,
     api::{KvApi, LeaseApi},
-    recipes::{LockOptions, Recipes},
 };
 use quorate_lab::torture::locker::{LockApi, Locker};
 use quorate_types::{CallOptions, Consistency, Error, Grant, Guard, KeyRange, LeaseId, Put, Range};

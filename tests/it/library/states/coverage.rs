@@ -33,12 +33,13 @@ const EXEMPT: [(&str, &str); 4] = [
 fn calls_in(source: &str, with_hidden: bool) -> Vec<String> {
     let mut calls = Vec::new();
     let mut is_in_public_trait = false;
-    let mut is_hidden = false;
+    let (mut is_in_hidden_block, mut is_hidden) = (false, false);
 
     let lines: Vec<_> = source.lines().collect();
     for (number, line) in lines.iter().enumerate() {
         if line.starts_with(char::is_alphabetic) {
-            is_in_public_trait = line.starts_with("pub trait") && lines[number - 1] != "#[doc(hidden)]";
+            is_in_public_trait = line.starts_with("pub trait");
+            is_in_hidden_block = lines[..number].ends_with(&["#[doc(hidden)]"]);
         }
         is_hidden = *line == "    #[doc(hidden)]" || (is_hidden && !line.is_empty());
 
@@ -51,7 +52,7 @@ fn calls_in(source: &str, with_hidden: bool) -> Vec<String> {
             .iter()
             .any(|it| signature.contains(it));
 
-        if is_method && is_public && is_call && (with_hidden || !is_hidden) {
+        if is_method && is_public && is_call && (with_hidden || !(is_hidden || is_in_hidden_block)) {
             calls.push(after.split(['(', '<']).next().unwrap().to_owned());
         }
     }
