@@ -210,8 +210,8 @@ impl Tree {
     /// A binary search is several times slower in a large tree, because it waits for each of its cache misses. In a linear
     /// search, the processor loads the next keys meanwhile.
     fn position(&self, precedes: impl Fn(&[u8]) -> bool) -> usize {
-        let strides = self.items.chunks_exact(STRIDE).take_while(|items| precedes(&items[STRIDE - 1].key));
-        let skipped = STRIDE * strides.count();
+        let (strides, _) = self.items.as_chunks::<STRIDE>();
+        let skipped = STRIDE * strides.iter().take_while(|items| precedes(&items[STRIDE - 1].key)).count();
         skipped + self.items[skipped..].iter().take_while(|item| precedes(&item.key)).count()
     }
 
