@@ -43,6 +43,11 @@ async fn a_leader_that_is_cut_off_refuses_current_reads_and_serves_stale_ones() 
     assert!(eventual["answers"] != 0 && eventual["stale"] == eventual["answers"], "{report}");
     assert!(eventual["stale_max_ms"].as_f64().unwrap() > 0.0, "{report}");
     cluster.cli_at(new, &["scan"]).expect(1);
+
+    // The leader has not noticed this yet, so the first write times out.
+    cluster.network().isolate(new);
+    let failed = cluster.cli_at(new, &["contrast", "--timeout", "300ms"]).expect(3);
+    assert!(failed.stderr.contains("contrast needs a quorum"), "{failed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -77,9 +77,11 @@ async fn unless_interrupted<T>(
 /// Adds advice to an error that has prevented the measurement.
 fn cannot_start(error: Error) -> Failure {
     let advice = match &error {
-        Error::NoLeader | Error::NoQuorum => {
-            "; contrast needs a quorum, because it finds stale reads by writing"
-        }
+        Error::NoLeader
+        | Error::NoQuorum
+        | Error::NotLeader { .. }
+        | Error::Deadline { .. }
+        | Error::UnknownOutcome(_) => "; contrast needs a quorum, because it finds stale reads by writing",
         _ if error.refusal() == Some(Refusal::PermissionDenied) => {
             "; choose a --prefix that you may read and write"
         }
