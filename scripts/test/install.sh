@@ -196,8 +196,8 @@ test_crates() {
     forget_earlier_builds dev
     # Cargo would also reuse its unpacked copies of the crates, as long as their version is the same.
     rm -rf "$CARGO_TARGET_DIR/package" "${CARGO_HOME:-$HOME/.cargo}"/registry/src/-*/quorate-*
-    # A registry's users do not get the flags in .cargo/config.toml.
-    RUSTFLAGS='' cargo package --workspace
+    # A registry's users do not get the flags in .cargo/config.toml. The yardsticks need them, but are not published.
+    RUSTFLAGS='' cargo package --workspace --exclude quorate-yardsticks
     mkdir "$WORK/crates"
     for crate in "$CARGO_TARGET_DIR"/package/quorate-*.crate; do
         [ "$(wc -c <"$crate")" -lt 10000000 ] || fail "$crate exceeds the 10 MB that crates.io accepts"
