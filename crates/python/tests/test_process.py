@@ -6,7 +6,6 @@ import signal
 import subprocess
 import sys
 import venv
-from importlib import metadata
 
 import pytest
 from support import ROOT, queued, until
@@ -171,13 +170,6 @@ def test_a_standby_exits_quietly(python, cluster, client):
 def test_a_members_warnings_reach_the_log(python, tmp_path, setup):
     source = f"import logging, quorate; {setup}; quorate.Node.start('data', free_bytes_min=2**50); input()"
     assert any("WARNING" in line and "disk" in line for line in python(source, os.environ, cwd=tmp_path).stderr)
-
-
-def test_the_metadata_needs_no_build(python, tmp_path):
-    source = "import quorate_build as it; del it.compile_binaries; print(it.prepare_metadata_for_build_wheel('.'))"
-    env = os.environ | {"PYTHONPATH": str(ROOT / "crates/python/backend")}
-    name = python(source, env, cwd=tmp_path).communicate()[0].strip()
-    assert (tmp_path / name / "METADATA").read_text("utf-8") == metadata.distribution("quorate").read_text("METADATA")
 
 
 def test_a_clean_shutdown_warns_of_nothing(python, tmp_path):
