@@ -75,7 +75,7 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 ##@ Develop
 .PHONY: test test-ci test-long test-all check lint fix proto deps compiler
 .PHONY: lint-rust lint-others all-tiers ci-tier long-tier checked real-time-tests long-sim long-slow long-browser long-libraries long-real-time-tests
-.PHONY: check-and-test check-in-background unoptimized-tests waiting-tests other-waiting-tests
+.PHONY: check-and-test check-in-background unoptimized-tests waiting-tests client-tests other-waiting-tests
 
 # Runs a command, and then lists the checks and tests that it has skipped.
 LIST_SKIPS := scripts/skips.sh
@@ -128,10 +128,13 @@ real-time-tests:
 
 # These mostly wait, so they share the machine. Some of the slow tests need all of it.
 waiting-tests:
-	@$(BOTH) test-python other-waiting-tests
+	@$(BOTH) client-tests other-waiting-tests
+
+client-tests:
+	@$(IN_TURN) test-python test-go
 
 other-waiting-tests:
-	@$(IN_TURN) test-browser test-go test-libraries test-hosts test-planted BUGS='$(CI_PLANTED)'
+	@$(IN_TURN) test-browser test-libraries test-hosts test-planted BUGS='$(CI_PLANTED)'
 
 long-sim:
 	@$(STAGE) scripts/test/rust.sh long-sim
