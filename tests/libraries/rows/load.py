@@ -96,10 +96,10 @@ def slow_upload(cluster, library):
     transfer(cluster, library, client, "upload", upload, "put")
 
 
-@row("put", "get")
-def slow_download(cluster, library, small):
+@row("put 20", "get 20", "get 80")
+def slow_download(cluster, library, small, count):
     """During a download over a slow link, a client keeps its lock, gets each byte about once, and serves small calls."""
-    yield lambda: cluster.put("large", "x" * MEGABYTE)
+    yield lambda: cluster.put("large", "x" * (20 * MEGABYTE // int(count)))
     client = library.connect()
     if small == "get":
         # A client can tell only from an earlier response that its gets are large.
@@ -110,7 +110,7 @@ def slow_download(cluster, library, small):
         library,
         client,
         "download",
-        lambda: [client.begin("get", key="large", timeout=120) for _ in range(20)],
+        lambda: [client.begin("get", key="large", timeout=120) for _ in range(int(count))],
         small,
     )
 
