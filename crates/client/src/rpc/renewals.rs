@@ -1,7 +1,7 @@
 //! Renews many leases with one call.
 //!
 //! A lease that is kept alive joins a batch some time before its renewal is due. The batch is sent when its first lease
-//! is due, so no lease is renewed later than it would be alone. From then on, all of them are due together.
+//! is due, so no lease is renewed noticeably later than it would be alone. From then on, all of them are due together.
 //!
 //! Each attempt opens a new stream, because a balancer or a paused member could leave an old one silent. It carries the
 //! leases that have no response yet.
@@ -118,7 +118,9 @@ impl Client {
         let mut open = self.inner.renewals.0.lock();
         let latest = open.entry(timeout.as_millis().max(1).ilog2()).or_default();
 
-        if let Some(batch) = latest.upgrade().filter(|batch| batch.due <= due && batch.runtime == runtime) {
+        // Leases that are due together read the clock at different moments, so their times differ slightly.
+        let is_suitable = |batch: &Arc<Batch>| batch.due <= due + GATHERING_TIME && batch.runtime == runtime;
+        if let Some(batch) = latest.upgrade().filter(is_suitable) {
             let mut leases = batch.leases.lock();
             if leases.sent.is_none() {
                 return (batch.clone(), leases.add(id));
@@ -191,5 +193,29 @@ impl Client {
     fn concerns_lease(&self, error: &Error) -> bool {
         let is_denied = error.refusal().is_some() && !self.inner.tokens.can_overcome(error);
         is_denied || matches!(error, Error::LeaseNotFound(_) | Error::Invalid(_))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_joins_a_batch_unless_that_would_delay_its_renewal() {
+        let (micros, timeout) = (Duration::from_micros, Duration::from_secs(3));
+        let due = Instant::now() + Duration::from_secs(1);
+
+        for (own_due, joins) in [
+            (due + micros(500_000), true),
+            (due, true),
+            (due - micros(1), true),
+            (due - micros(900), true),
+            (due - micros(10_000), false),
+        ] {
+            let client = Client::connect(["a:1"]).expect("a client");
+            let (first, _) = client.join_batch(1, due, timeout);
+            let (second, _) = client.join_batch(2, own_due, timeout);
+            assert_eq!(Arc::ptr_eq(&first, &second), joins, "{own_due:?} against {due:?}");
+        }
     }
 }
