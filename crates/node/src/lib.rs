@@ -104,6 +104,7 @@ mod simulation;
 mod start;
 mod start_error;
 mod status;
+mod thread_safe;
 mod ticker;
 mod write;
 
@@ -172,6 +173,7 @@ use self::{
     login::Logins,
     members::MembershipChanges,
     read::Reads,
+    thread_safe::ThreadSafe,
     write::Writes,
 };
 pub use quorate_identity::{Conflict, ConflictCause};
@@ -182,7 +184,7 @@ pub use quorate_raft::health::{Sickness, SicknessCause};
 /// use `quorate::Node`, which wraps it and documents the public methods.
 #[derive(Clone)]
 pub struct Node {
-    inner: Arc<Inner>,
+    inner: ThreadSafe<Arc<Inner>>,
     /// The sender of the requests that are made through this handle.
     origin: Origin,
     caller: Caller,
@@ -236,7 +238,7 @@ struct Inner {
 
 /// A handle that does not keep a stopped member's files open.
 #[derive(Clone, Debug)]
-pub struct WeakNode(Weak<Inner>);
+pub struct WeakNode(ThreadSafe<Weak<Inner>>);
 
 impl WeakNode {
     /// Returns the member, unless it has been shut down.
@@ -250,7 +252,7 @@ impl Node {
     /// Returns a handle for the member itself.
     fn trusted(inner: Arc<Inner>) -> Node {
         Node {
-            inner,
+            inner: ThreadSafe::new(inner),
             origin: Origin::Program,
             caller: Caller::Trusted,
             patience: Patience::OWN,
@@ -259,7 +261,7 @@ impl Node {
     }
 
     pub fn downgrade(&self) -> WeakNode {
-        WeakNode(Arc::downgrade(&self.inner))
+        WeakNode(ThreadSafe::new(Arc::downgrade(&self.inner)))
     }
 
     /// Returns a token that is cancelled once a shutdown has drained the requests.
