@@ -65,6 +65,8 @@ real_time() {
 
 # simulated FILTER…: simulated time does not depend on the machine, so these give way to the tests beside them.
 simulated() {
+    # The build does not give way, because other stages wait for Cargo's lock.
+    $CARGO test --locked --profile checked --test sim --test check --no-run
     if has_nextest; then
         nice -n 19 $CARGO nextest run --locked --cargo-profile checked --test sim --test check --show-progress counter -- "$@"
     else
@@ -78,6 +80,7 @@ docs() {
 }
 
 sim() {
+    $CARGO test --locked --profile checked --package quorate-model --no-run
     nice -n 19 $CARGO test --locked --profile checked --package quorate-model -- --quiet
     simulated --skip long_tier::
 }
