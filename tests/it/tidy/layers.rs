@@ -8,7 +8,7 @@ pub struct Layers(&'static [(&'static str, &'static str)]);
 
 pub const NODE: Layers = Layers(&[
     // What the parts share.
-    ("", "lifecycle listeners start_error call base ticker admission login applied deadlines"),
+    ("", "thread_safe lifecycle listeners start_error call base ticker admission login applied deadlines"),
     ("embedded/", "contention"),
     ("", "data_dir peer_port handles"),
     // The parts.
