@@ -7,7 +7,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 # One line for each crate: NAME vVERSION|LICENCE|REPOSITORY. Our own crates have a path, and an empty line separates
 # the trees of two packages.
 CRATES=$(cargo tree --locked --package quorate "$@" --features cloud,otlp --edges normal,no-proc-macro --prefix none \
-    --format '{p}|{l}|{r}' | grep -v -e ' (/' -e '^$' | sed 's/ (\*)$//' | sort -u)
+    --color never --format '{p}|{l}|{r}' | grep -v -e ' (/' -e '^$' | sed 's/ (\*)$//' | sort -u)
 
 # own_files "NAME vVERSION": lists the licence files in a crate, with those of the code that it bundles.
 own_files() {
