@@ -37,7 +37,7 @@ var dialOptions = []grpc.DialOption{
 	grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
 	// With dynamic windows, gRPC follows most responses with a ping.
 	grpc.WithStaticStreamWindowSize(2 << 20),
-	// Responses queue for a full window, so a renewal's would wait behind a part of every download. Each stream's own
+	// When this window is full, responses queue, and a renewal waits behind a part of every download. Each stream's own
 	// window bounds its memory.
 	grpc.WithStaticConnWindowSize(math.MaxInt32),
 	// The members limit the size of a response.

@@ -35,6 +35,7 @@ use crate::{
 };
 
 /// The least time that a batch waits. Leases that have failed together all join the next batch in this time.
+/// It is also the most that a batch may delay a renewal.
 const GATHERING_TIME: Duration = Duration::from_millis(2);
 
 /// The batches that have not been sent yet. Leases share one only if their timeouts have the same binary logarithm, so
