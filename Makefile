@@ -6,7 +6,7 @@ ROUNDS  ?=
 NODES   ?= 3
 DIR     ?= .cluster
 # The last release: `make upgrade-test` starts from it, and `make record-release` records it.
-FROM    ?= 457a8263
+FROM    ?= 0946a7ca
 OLD     := target/upgrade/$(FROM)
 # Its snippets and examples, after the upgrade steps of the changelog.
 OLD_PROGRAMS := $(OLD)-programs
