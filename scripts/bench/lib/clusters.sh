@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Runs one cluster at a time with scripts/rig.py, in $WORK/cluster.
 
-# The background processes that stop_cluster ends. A benchmark may add its own.
+# The background processes that stop_cluster ends.
 CHILDREN=()
 
 # start_cluster quorate|etcd [OPTION…]: sets the comma-separated lists ENDPOINTS and PIDS. The options go to the rig.
@@ -18,12 +18,6 @@ start_cluster() {
 
 # shellcheck disable=SC2034 # the benchmarks use these variables
 read_cluster() { read -r ENDPOINTS PIDS <&9 || fail "the cluster has failed"; }
-
-# cluster kill|restart ID: returns when the member has ended, or serves again.
-cluster() {
-    echo "$*" >&8
-    read_cluster
-}
 
 stop_cluster() {
     if [ ${#CHILDREN[@]} -gt 0 ]; then
