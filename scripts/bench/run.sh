@@ -34,7 +34,7 @@ environment (relative paths start at the root of the checkout):
   QUORATE_BIN  default: release/quorate in CARGO_TARGET_DIR, or in target
   ETCD_BIN     default: etcd $ETCD_RELEASE, which the first run builds into target/bench; this needs Go
   ETCDCTL_BIN  default: etcdctl $ETCD_RELEASE, which is built in the same way
-  BASE_PORT    member i uses the ports BASE_PORT+i and BASE_PORT+100+i (default: free ports, which measure,
+  BASE_PORT    member i uses the ports BASE_PORT+i and BASE_PORT+100+i (default: free ports, which soak,
                ZooKeeper and NATS always use)
 TEXT
 }
