@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # Compares the latency of Quorate and etcd over slow links, beside the least possible. Needs root, Go and `make deps`.
 
-need_quorate
 need_hosts
+need_quorate
 if [[ " $* " != *" --without-etcd "* ]]; then
     need_etcd
     need_etcdctl

@@ -1,9 +1,8 @@
 # shellcheck shell=bash
 # Reports a program's slowest call and its rate while one member fails, on Quorate and on etcd. Needs Go and `make deps`.
 
-need_quorate
-need_yardsticks
 need_hosts
+need_quorate_and_yardsticks
 need_etcd
 build_with_etcd_client "$WORK/callers" scripts/bench/failover/callers.go
 mkdir "$WORK/hosts"

@@ -3,12 +3,11 @@
 # Then checks that a member in a cgroup of 512 MiB refuses a request beyond a limit, and serves those within it.
 # usage: [LARGE_BIN=CLIENT] scripts/bench/run.sh large [KEYS…]
 
-LARGE_BIN=${LARGE_BIN:-$RELEASE_DIR/examples/large}
 CGROUP_BYTES=$((512 << 20))
 [ $# -gt 0 ] || set -- 100000 1000000
 
 need_quorate
-need LARGE_BIN large
+need LARGE_BIN "$RELEASE_DIR/examples/large" build_release --example large
 need_etcd
 
 row() { printf '%-16s %9s  %-7s %8s %9s %11s %9s %10s\n' "$@"; }

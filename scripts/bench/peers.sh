@@ -5,12 +5,11 @@ NATS_RELEASE=2.15.4
 ZOOKEEPER_RELEASE=3.10.0
 NATS_DIR=$PWD/target/bench/nats-$NATS_RELEASE
 ZOOKEEPER_DIR=$PWD/target/bench/zookeeper-$ZOOKEEPER_RELEASE
-PACKAGED_BIN=${PACKAGED_BIN:-${CARGO_TARGET_DIR:-target}/optimized/quorate}
 
-answer_help "$@"
-need_quorate
-need PACKAGED_BIN optimized
+answer_help
 for tool in go java mvn; do command -v $tool >/dev/null || fail "$tool is missing: install Go, Java and Maven"; done
+need_quorate
+need PACKAGED_BIN "${CARGO_TARGET_DIR:-target}/optimized/quorate" make optimized
 need_etcd
 
 if [ ! -x "$NATS_DIR/nats-server" ]; then
@@ -26,5 +25,5 @@ if [ ! -d "$ZOOKEEPER_DIR" ]; then
 fi
 
 build_with_etcd_client "$WORK/load" scripts/bench/load
-export PACKAGED_BIN NATS_DIR ZOOKEEPER_DIR
+export NATS_DIR ZOOKEEPER_DIR
 compare "$@"

@@ -3,7 +3,7 @@
 # usage: scripts/bench/run.sh reads
 
 [ $# = 0 ] || usage_error
-need_quorate
 need_hosts
+need_quorate
 "$QUORATE_BIN" bench get --embedded --duration 30s
 PYTHONPATH=tests/hosts run_python python3 scripts/bench/distance/reads.py "$(realpath "$QUORATE_BIN")" "$WORK"

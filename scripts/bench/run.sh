@@ -4,7 +4,7 @@
 # To add one, create NAME.sh in this folder. Its opening comment is its help, and the first line of the help appears in
 # the list. This script sources the file in the root of the checkout, with the functions of lib/ and an empty directory
 # $WORK. On exit, it stops whatever those functions have started, and deletes the directory.
-# A comparison of stores, builds or clients is an entry in compare/table.py, and its NAME.sh only finds the programs.
+# A comparison of stores, builds or clients is an entry in compare/table.py, and its NAME.sh only builds the programs.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
@@ -31,7 +31,7 @@ list_benchmarks() {
     cat <<TEXT
 
 environment (relative paths start at the root of the checkout):
-  QUORATE_BIN  default: release/quorate in CARGO_TARGET_DIR, or in target
+  QUORATE_BIN  default: a release build of this checkout, which the benchmark makes first
   ETCD_BIN     default: etcd $ETCD_RELEASE, which the first run builds into target/bench; this needs Go
   ETCDCTL_BIN  default: etcdctl $ETCD_RELEASE, which is built in the same way
   BASE_PORT    member i uses the ports BASE_PORT+i and BASE_PORT+100+i (default: free ports, which soak,
@@ -55,8 +55,10 @@ NAME=${1:---help}
 case $NAME in -h | --help) list_benchmarks; exit ;; esac
 is_benchmark "$NAME" || { echo "error: there is no benchmark $NAME"; list_benchmarks; exit 2; } >&2
 shift
+WANTS_HELP=
+if [[ " $* " =~ \ (-h|--help)\  ]]; then WANTS_HELP=1; fi
 # A benchmark without a usage line passes --help on to its Python program.
-if [[ " $* " =~ \ (-h|--help)\  && $(help_of "$NAME") == *usage:* ]]; then help_of "$NAME"; exit; fi
+if [[ -n $WANTS_HELP && $(help_of "$NAME") == *usage:* ]]; then help_of "$NAME"; exit; fi
 
 command -v python3 >/dev/null || fail "python3 is missing: install Python 3"
 # The temporary directory may be in memory, where a sync costs nothing.

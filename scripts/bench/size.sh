@@ -4,8 +4,7 @@
 need_quorate
 need_etcd
 need_etcdctl
-FLEET_BIN=${FLEET_BIN:-$RELEASE_DIR/examples/fleet}
-need FLEET_BIN bench-size
+need FLEET_BIN "$RELEASE_DIR/examples/fleet" build_release --example fleet
 build_with_etcd_client "$WORK/fleet" scripts/bench/size/fleet.go
 ulimit -n "$(ulimit -Hn)"
 run_python python3 scripts/bench/size/size.py --quorate "$QUORATE_BIN" --etcd "$ETCD_BIN" --etcdctl "$ETCDCTL_BIN" \

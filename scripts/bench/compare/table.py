@@ -1,4 +1,4 @@
-"""The sides, and the comparisons between them. scripts/bench/NAME.sh finds the programs for the comparison NAME."""
+"""The sides, and the comparisons between them. scripts/bench/NAME.sh builds the programs for the comparison NAME."""
 
 import os
 from collections import defaultdict

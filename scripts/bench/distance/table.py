@@ -1,4 +1,4 @@
-"""Compares the latency of Quorate and etcd over slow links: `make bench-distance`.
+"""Compares the latency of Quorate and etcd over slow links.
 
 Each member has its own test host, default settings, and its data in memory. The client is half as far from any member
 as the members are from each other. Figures are medians in milliseconds. "Least" counts the round trips that a call's

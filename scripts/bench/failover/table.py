@@ -1,4 +1,4 @@
-"""Prints what programs feel when one member of three fails: `make failover`.
+"""Prints what programs feel when one member of three fails.
 
 Each member has its own test host, default settings, and its data in memory. Each kind of call has three callers, which
 call every 50 ms. A cell has the slowest call, and then the part of its healthy rate that the call keeps from 20 s into

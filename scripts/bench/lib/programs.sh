@@ -1,16 +1,33 @@
 # shellcheck shell=bash
-# Finds and runs the programs that the benchmarks need.
+# Builds and runs the programs that the benchmarks need.
 
 RELEASE_DIR=${CARGO_TARGET_DIR:-target}/release
-export QUORATE_BIN=${QUORATE_BIN:-$RELEASE_DIR/quorate}
-YARDSTICKS=${YARDSTICKS:-$RELEASE_DIR}
 ETCD_RELEASE=3.7.5
 PYTHON_PID=
 
-# need VARIABLE TARGET: fails unless the variable names a program. `make TARGET` builds that program.
-need() { [ -x "${!1}" ] || fail "${!1} does not exist: run \`make $2\`, or set $1"; }
-need_quorate() { need QUORATE_BIN build; }
-need_yardsticks() { [ -x "$YARDSTICKS/host" ] || fail "$YARDSTICKS/host does not exist: run \`make yardsticks\`, or set YARDSTICKS"; }
+# need VARIABLE PATH COMMAND…: unless the variable is set, builds PATH with the command, and sets the variable to PATH.
+need() {
+    if [ -n "${!1:-}" ]; then
+        [ -x "${!1}" ] || fail "cannot run ${!1}: check $1"
+    else
+        [ -n "$WANTS_HELP" ] || "${@:3}" >&2
+        export "$1=$2"
+    fi
+}
+
+build_release() {
+    scripts/deps.sh --build
+    ${CARGO:-cargo} build --release --locked "$@"
+}
+
+need_quorate() { need QUORATE_BIN "$RELEASE_DIR/quorate" build_release --bin quorate; }
+
+# Sets QUORATE_BIN, and YARDSTICKS to the folder of those programs. Built together, they share the compiled libraries.
+need_quorate_and_yardsticks() {
+    local given=${YARDSTICKS:-}
+    need YARDSTICKS "$RELEASE_DIR" build_release -p quorate -p quorate-yardsticks --bins
+    if [ -z "$given" ] && [ -z "${QUORATE_BIN:-}" ]; then export QUORATE_BIN=$RELEASE_DIR/quorate; else need_quorate; fi
+}
 
 # Fails unless this machine can run test hosts, and build Go programs for them.
 need_hosts() {
@@ -82,12 +99,12 @@ os.execvp(sys.argv[1], sys.argv[1:])' "$1" -B "${@:2}" &
 # compare OPTION…: runs the comparison in compare/table.py that has this benchmark's name.
 # shellcheck disable=SC2153 # run.sh sets NAME
 compare() {
-    export WORK ETCD_BIN YARDSTICKS
+    export WORK ETCD_BIN
     run_python python3 scripts/bench/compare/main.py "$NAME" "$@"
 }
 
-# answer_help OPTION…: prints the help of a comparison and exits, if an option asks for it. That needs no programs.
-answer_help() { if [[ " $* " =~ \ (-h|--help)\  ]]; then compare --help; exit; fi; }
+# Prints the help of a comparison and exits, if an option asks for it. That needs no programs.
+answer_help() { if [ -n "$WANTS_HELP" ]; then compare --help; exit; fi; }
 
 stop_python() {
     if [ -n "$PYTHON_PID" ] && kill -INT -- "-$PYTHON_PID" 2>/dev/null; then wait "$PYTHON_PID" || true; fi

@@ -1,4 +1,4 @@
-"""Compares three members of Quorate and of etcd at the sizes that large users bring: `make bench-size`.
+"""Compares three members of Quorate and of etcd at the sizes that large users bring.
 
 Both have their default settings, except that etcd's quota is 8 GiB. CPU time is the sum over all members, and memory
 is that of the largest.
