@@ -1,7 +1,8 @@
 #!/bin/sh
 # Runs the contract of the Rust, Python and Go libraries (tests/libraries/README.md).
-#   scripts/test/libraries.sh quick [ARGS…]   the rows for CI; ARGS go to pytest, as in -k 'lost_responses and go'
-#   scripts/test/libraries.sh all [ARGS…]     all rows
+#   scripts/test/libraries.sh ci [ARGS…]     the rows that are not marked as long
+#   scripts/test/libraries.sh long [ARGS…]   the rows that are marked as long
+#   scripts/test/libraries.sh all [ARGS…]    both; ARGS go to pytest, as in -k 'lost_responses and go'
 # Variables:
 #   QUORATE_BIN     the members' program [default: the slow tests' build]
 #   QUORATE_WHEEL   the Python package [default: a wheel of the slow tests' build]
@@ -10,9 +11,10 @@ cd "$(dirname "$0")/../.."
 . scripts/lib.sh
 
 case "${1:-}" in
-    quick) rows=--quick ;;
-    all) rows='' ;;
-    *) fail "usage: $0 quick [ARGS…] | all [ARGS…]" ;;
+    ci) marks='not long' ;;
+    long) marks=long ;;
+    all) marks='' ;;
+    *) fail "usage: $0 ci [ARGS…] | long [ARGS…] | all [ARGS…]" ;;
 esac
 shift
 
@@ -29,16 +31,15 @@ work=$PWD/target/libraries
 export PYTHONPYCACHEPREFIX="$work/cache"
 unset PYTHONDONTWRITEBYTECODE
 
-$CARGO build --locked --profile checked --bin quorate --example adapter
-built=$(target_dir)/checked
+program=$(scripts/build.sh checked)
 go build -C clients/go -trimpath -buildvcs=false -o "$work/go-adapter" ./internal/adapter
 wheel=${QUORATE_WHEEL:-$(python3 crates/python/backend/quorate_build.py "$work" checked)}
 rm -rf "$work/site"
 python3 -m zipfile --extract "$wheel" "$work/site"
 
-python3 -m pytest -q -p no:cacheprovider tests/libraries $rows \
-    --quorate="$(realpath "${QUORATE_BIN:-$built/quorate}")" \
-    --rust-adapter="'$built/examples/adapter'" \
+python3 -m pytest -q -p no:cacheprovider tests/libraries -m "$marks" \
+    --quorate="$(realpath "${QUORATE_BIN:-$program}")" \
+    --rust-adapter="'${program%/*}/examples/adapter'" \
     --python-adapter="env 'PYTHONPATH=$work/site' 'PYTHONPYCACHEPREFIX=$work/cache' python3 '$PWD/tests/libraries/adapters/python.py'" \
     --go-adapter="'$work/go-adapter'" \
     "$@"

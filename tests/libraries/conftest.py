@@ -14,13 +14,20 @@ def pytest_addoption(parser):
     parser.addoption("--quorate", required=True, help="the program")
     for library in LIBRARIES:
         parser.addoption(f"--{library}-adapter", required=True, type=shlex.split, help="the command of the adapter")
-    parser.addoption("--quick", action="store_true", help="play only the rows for CI")
     parser.addoption("--jobs", type=int, default=6, help="how many light rows run at once")
 
 
+def pytest_configure(config):
+    config.addinivalue_line("markers", "long: runs in the long tier instead of CI")
+
+
 def pytest_generate_tests(metafunc):
-    names = [name for name, row in ROWS.items() if row.is_quick or not metafunc.config.getoption("quick")]
-    metafunc.parametrize(("name", "library"), [(name, library) for name in names for library in LIBRARIES])
+    cells = [
+        pytest.param(name, library, marks=[pytest.mark.long] if row.is_long else [])
+        for name, row in ROWS.items()
+        for library in LIBRARIES
+    ]
+    metafunc.parametrize(("name", "library"), cells)
 
 
 @pytest.fixture(scope="session")

@@ -1,4 +1,4 @@
-"""One test for each cell of the table: `make test-libraries`."""
+"""One test for each cell of the table: `scripts/test/libraries.sh`."""
 
 import pytest
 from harness.table import ROWS

@@ -12,7 +12,7 @@ LIBRARIES = ("rust", "python", "go")
 class Row:
     name: str
     scenario: Callable
-    is_quick: bool
+    is_long: bool
     # The number of members, and their further flags.
     size: int = 1
     flags: Sequence[str] = ()
@@ -29,11 +29,11 @@ class Row:
 ROWS: dict[str, Row] = {}
 
 
-def row(*variants, quick=False, **settings):
+def row(*variants, long=False, **settings):
     """Adds a scenario to the table. The settings are fields of `Row`.
 
-    The scenario gets the cluster, a `Library`, and the words of one variant. Each variant is a row of its own, and
-    `quick` is either a boolean or the variants that CI runs.
+    The scenario gets the cluster, a `Library`, and the words of one variant. Each variant is a row of its own.
+    `long` gives rows the mark `pytest.mark.long`, which keeps them out of CI. It is either a boolean or some variants.
 
     The libraries run side by side, so a scenario must not change the cluster itself. Instead, it yields a function.
     Once all libraries have reached that point, the function is called once, and each `yield` returns its result.
@@ -41,12 +41,12 @@ def row(*variants, quick=False, **settings):
 
     def add(scenario):
         assert inspect.getdoc(scenario), f"{scenario.__name__} must say what holds"
-        assert isinstance(quick, bool) or set(quick) <= set(variants), f"{scenario.__name__} lacks a variant in {quick}"
+        assert isinstance(long, bool) or set(long) <= set(variants), f"{scenario.__name__} lacks a variant in {long}"
         subject = scenario.__module__.rpartition(".")[2]
         for variant in variants or [""]:
             name = "-".join([f"{subject}.{scenario.__name__}", *variant.split()])
-            is_quick = quick if isinstance(quick, bool) else variant in quick
-            ROWS[name] = Row(name, partial(_play_variant, scenario, variant.split()), is_quick, **settings)
+            is_long = long if isinstance(long, bool) else variant in long
+            ROWS[name] = Row(name, partial(_play_variant, scenario, variant.split()), is_long, **settings)
         return scenario
 
     return add

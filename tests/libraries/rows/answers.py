@@ -9,7 +9,7 @@ from harness.waiting import eventually
 LEVELS = ("linearizable", "log", "lease", "lease-or-index", "leader-local", "bounded", "session", "eventual")
 
 
-@row("reading", "writing", quick=["writing"])
+@row("reading", "writing", long=["reading"])
 def cut_transaction(cluster, library, kind):
     """A transaction reads more than one response can carry. No existing key is reported as missing."""
     keys = [f"documents/{number}" for number in range(10)]
@@ -37,7 +37,7 @@ def options_of(level):
     return [f"--consistency={level}", *{"bounded": ["--max-age=1m"], "session": ["--min-revision=1"]}.get(level, [])]
 
 
-@row(quick=True)
+@row()
 def levels(cluster, library):
     """At each level, the evidence has the commands' spelling."""
     cluster.put("key")
@@ -51,7 +51,7 @@ def levels(cluster, library):
         assert got in allowed, f"at {level}, the library says {got}, and the commands say {evidence}"
 
 
-@row(size=3)
+@row(size=3, long=True)
 def routes(cluster, library):
     """A read with a route is served by such a member, and its evidence has the commands' spelling."""
     cluster.put("key")
@@ -67,7 +67,7 @@ def routes(cluster, library):
         assert client.do("get", key="key", route=str(member))["member"] == member
 
 
-@row(flags=["--value-bytes-max=1000"], quick=True)
+@row(flags=["--value-bytes-max=1000"])
 def reasons(cluster, library):
     """Errors have the reasons that docs/api.md lists, in lower case."""
     yield lambda: (cluster.put("key"), cluster.compact())
@@ -92,7 +92,7 @@ def reasons(cluster, library):
         assert failure and failure.reason == reason, f"expected {reason}, but got {failure}"
 
 
-@row(size=3)
+@row(size=3, long=True)
 def without_quorum(cluster, library):
     """Without a quorum, a linearizable read fails and names the cause, while an eventual read works."""
     client = library.connect()
@@ -106,14 +106,14 @@ def without_quorum(cluster, library):
     assert client.do("get", key="key", level="eventual")["evidence"]["level"] == "eventual"
 
 
-@row(flags=["--log-level=quorate=debug"], quick=True, lacks={"python": "request_id"})
+@row(flags=["--log-level=quorate=debug"], lacks={"python": "request_id"})
 def request_id(cluster, library):
     """The id that a caller gives to a request is in the member's log."""
     library.connect().do("put", key="key", request_id=f"order-of-{library}")
     eventually(lambda: f"order-of-{library}" in Path("member1.log").read_text(), "the log has the request's id")
 
 
-@row(size=3, lacks={"python": "status"})
+@row(size=3, lacks={"python": "status"}, long=True)
 def status(cluster, library):
     """While a member is down, a program gets the reports of the others, which name the leader."""
     client = library.connect()

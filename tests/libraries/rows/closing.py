@@ -6,6 +6,7 @@ from harness.waiting import eventually
 # Closing may wait a few seconds for the cluster, but not for a call's timeout or a lock's TTL.
 CLOSE_SECONDS = 10
 TTL = 120
+TROUBLES = ("paused", "no_quorum", "unreachable", "rebuilt", "uploading")
 
 
 def disturb(cluster, state):
@@ -20,7 +21,7 @@ def disturb(cluster, state):
             cluster.rebuild()
 
 
-@row("healthy", "paused", "no_quorum", "unreachable", "rebuilt", "uploading", size=3, quick=["healthy"])
+@row("healthy", *TROUBLES, size=3, long=TROUBLES)
 def close(cluster, library, state):
     """Closing a client with a lock, a waiter, a watch and calls returns promptly, ends them, and leaves nothing running."""
     # A library may keep a runtime for the whole process, which the first client starts.

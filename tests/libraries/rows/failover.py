@@ -57,7 +57,11 @@ def has_full_rate(cluster, client):
     return statistics.quantiles(own)[2] < 3 * statistics.quantiles(control)[2] + 0.02
 
 
-@row(*FAILOVERS, size=3, quick=["list leader killed", "balancer follower cut_off", "name follower paused"])
+@row(
+    *FAILOVERS,
+    size=3,
+    long=set(FAILOVERS) - {"list leader killed", "balancer follower cut_off", "name follower paused"},
+)
 def member(cluster, library, address, role, fault):
     """A member fails and stays so. The holder keeps its lock, a watch misses nothing, and calls regain their rate."""
     victim, endpoints = yield lambda: lead_to(cluster, address, role)
@@ -81,7 +85,7 @@ def member(cluster, library, address, role, fault):
     eventually(lambda: has_full_rate(cluster, client), "calls have their usual rate")
 
 
-@row(size=3, quick=True)
+@row(size=3)
 def lost_responses(cluster, library):
     """Writes reach the cluster, but their connections never deliver a response. Each write is applied once."""
     client = library.connect()
@@ -96,7 +100,7 @@ def lost_responses(cluster, library):
     assert versions == [1] * 8, f"the keys have the versions {versions}"
 
 
-@row(size=3)
+@row(size=3, long=True)
 def lock_in_outage(cluster, library):
     """A wait for a lock that begins without a quorum lasts as long as the caller allows."""
     client = library.connect()
@@ -110,14 +114,14 @@ def lock_in_outage(cluster, library):
     client.expect_held(waiter.number)
 
 
-@row()
+@row(long=True)
 def slow_name_server(cluster, library):
     """A lookup takes longer than a connection may. Calls still succeed."""
     yield lambda: setattr(cluster.network, "lookup_seconds", 2.5)
     library.connect().do("put", key="key")
 
 
-@row("follower cut_off", "follower paused", "leader cut_off", "leader paused", size=3)
+@row("follower cut_off", "follower paused", "leader cut_off", "leader paused", size=3, long=True)
 def deleted_key(cluster, library, role, fault):
     """The member that watches a holder's key fails, and the key is deleted. The holder learns of it long before its TTL."""
     victim, endpoints = yield lambda: lead_to(cluster, "list", role)
@@ -133,7 +137,7 @@ def deleted_key(cluster, library, role, fault):
     eventually(lambda: not client.do("held", lock=lock), "the holder knows of its loss")
 
 
-@row("quorum", "network", size=3)
+@row("quorum", "network", size=3, long=True)
 def long_outage(cluster, library, lost):
     """The quorum or the network is lost for several TTLs. All candidates, waiters, registrations and mirrors resume together."""
     client, shards = library.connect(), range(20)
@@ -167,7 +171,7 @@ def long_outage(cluster, library, lost):
         client.expect_held(waiter.number)
 
 
-@row(size=3)
+@row(size=3, long=True)
 def reused_address(cluster, library):
     """The leader dies, and its name leads to another cluster. That one knows no lease, but the holder keeps its lock."""
     stranger = yield cluster.start_stranger

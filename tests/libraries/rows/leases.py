@@ -8,7 +8,7 @@ from harness.waiting import eventually
 HOUR = 3600
 
 
-@row(size=3)
+@row(size=3, long=True)
 def kept_lease(cluster, library):
     """A kept lease and its keys survive the leader's death. Its holder learns of a revocation."""
     prefix, client, ttl = f"{library}/", library.connect(), 10
@@ -27,7 +27,7 @@ def kept_lease(cluster, library):
     holding.value(ttl)
 
 
-@row(quick=True, lacks={"rust": "ttl", "python": "ttl"})
+@row(lacks={"rust": "ttl", "python": "ttl"})
 def ttl_in_transaction(cluster, library):
     """The puts of a transaction get their TTL."""
     library.connect().do("txn", puts=[f"{library}/a", f"{library}/b"], ttl=HOUR)
@@ -36,7 +36,7 @@ def ttl_in_transaction(cluster, library):
     assert [int(lease.get("grantedTTL", 0)) for lease in leases] == [HOUR] * 2, f"the keys have the leases {leases}"
 
 
-@row()
+@row(long=True)
 def registration(cluster, library):
     """A registered key returns after a deletion, and after an outage beyond its TTL. It ends with its client."""
     prefix, client = f"{library}/", library.connect()

@@ -17,7 +17,7 @@ HOUR = 3600
 EXCESS = ("overloaded", "deadline")
 
 
-@row("holders", "waiters", size=3, apart=True)
+@row("holders", "waiters", size=3, apart=True, long=True)
 def outage(cluster, library, role):
     """Without a quorum, a client with 100 holders or waiters makes fewer than 20 calls a second."""
     names = [f"shards/{number}" for number in range(100)]
@@ -41,7 +41,7 @@ def outage(cluster, library, role):
     assert max(rates) < 20, f"the client has made {rates} calls a second"
 
 
-@row(size=3, apart=True)
+@row(size=3, apart=True, long=True)
 def starved_members(cluster, library):
     """500 callers contend for a lock on members with a quarter of a core. The lock keeps changing hands."""
     client = library.connect()
@@ -85,7 +85,7 @@ def transfer(cluster, library, client, direction, begin_large, small):
     assert passed < 6 * MEGABYTE, f"a small {small} has waited behind {passed} bytes"
 
 
-@row()
+@row(long=True)
 def slow_upload(cluster, library):
     """During an upload over a slow link, a client keeps its lock, sends each byte about once, and serves small calls."""
     client = library.connect([*cluster.endpoints, f"{cluster.network.address(1)}:7401"])
@@ -96,7 +96,7 @@ def slow_upload(cluster, library):
     transfer(cluster, library, client, "upload", upload, "put")
 
 
-@row("put 20", "get 20", "get 80")
+@row("put 20", "get 20", "get 80", long=True)
 def slow_download(cluster, library, small, count):
     """During a download over a slow link, a client keeps its lock, gets each byte about once, and serves small calls."""
     yield lambda: cluster.put("large", "x" * (20 * MEGABYTE // int(count)))
@@ -115,7 +115,7 @@ def slow_download(cluster, library, small, count):
     )
 
 
-@row("watch", "list", "txn")
+@row("watch", "list", "txn", long=True)
 def slow_reader(cluster, library, kind):
     """20 MB arrive over a slow link by other means than gets. The client keeps its lock, and serves small gets."""
     keys = [f"large/{number:02}" for number in range(20)]
@@ -154,10 +154,10 @@ def count_failed(calls):
 
 
 # This is the default of a member with up to 1 GiB of memory. It allows a connection 4,608 lasting streams.
-crowd = row(flags=["--client-bytes-max=128MiB"], apart=True, is_heavy=True)
+CROWD = {"flags": ["--client-bytes-max=128MiB"], "apart": True, "is_heavy": True}
 
 
-@crowd
+@row(**CROWD, long=True)
 def many_locks(cluster, library):
     """One client takes 5,000 locks. It keeps all that it gets, and any excess fails with a typed error."""
     client, ttl = library.connect(), 25
@@ -175,7 +175,7 @@ def many_locks(cluster, library):
     client.expect_held(own)
 
 
-@crowd
+@row(**CROWD, long=True)
 def many_waiters(cluster, library):
     """One client has 5,000 waiters. Each is queued or fails with a typed error, and the client keeps its other lock."""
     client = library.connect()
@@ -192,7 +192,7 @@ def many_waiters(cluster, library):
     eventually(lambda: outcomes(waiters)["ok"] == 1, "the first waiter has the lock")
 
 
-@crowd
+@row(**CROWD, long=True)
 def many_watches(cluster, library):
     """One client has 5,000 watches. Each reports its change or a typed error, and the client keeps its lock."""
     client = library.connect()
@@ -210,7 +210,7 @@ def many_watches(cluster, library):
     client.expect_held(own)
 
 
-@row(quick=True)
+@row()
 def large_transactions(cluster, library):
     """Concurrent transactions have more responses than a session can store. All finish, and each is applied once."""
     yield lambda: cluster.put("document", "x" * 200_000)
@@ -227,7 +227,7 @@ def large_transactions(cluster, library):
     assert {pair["version"] for pair in cluster.pairs(f"{library}/")} == {"1"}, "a transaction was applied twice"
 
 
-@row("locks", "watches", flags=["--leases-max=40", "--watches-max=40"], apart=True)
+@row("locks", "watches", flags=["--leases-max=40", "--watches-max=40"], apart=True, long=True)
 def full_limit(cluster, library, kind):
     """A client's own calls keep a limit full. The excess fails with `overloaded`, even without a deadline."""
     client, start = library.connect(), cluster.put("start") + 1
@@ -241,7 +241,7 @@ def full_limit(cluster, library, kind):
     assert outcomes(calls)["overloaded"] < 100, "no call has succeeded"
 
 
-@row(apart=True)
+@row(apart=True, long=True)
 def refreshed_ttl(cluster, library):
     """A key that is put again and again with a long TTL leaves no leases behind."""
     client = library.connect()

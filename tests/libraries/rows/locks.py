@@ -18,7 +18,7 @@ def start_proxy(cluster):
     return StreamEndingProxy(cluster.network, cluster.follower(), seconds=3)
 
 
-@row("restart", "proxy", "signing_key", size=3, quick=["restart"])
+@row("restart", "proxy", "signing_key", size=3, long=["proxy", "signing_key"])
 def order(cluster, library, trouble):
     """Waiters keep their order through a rolling restart, a proxy that ends long streams, and a new signing key."""
     endpoints, login = None, {}
@@ -56,7 +56,7 @@ def order(cluster, library, trouble):
         client.do("unlock", lock=waiter.number)
 
 
-@row(quick=True)
+@row()
 def revoked_waiter(cluster, library):
     """A waiter is frozen when its turn comes, and its lease is revoked. It does not get the lock."""
     prefix, client = f"locks/{library}/", library.connect()
@@ -82,7 +82,7 @@ def revoked_waiter(cluster, library):
     assert not outcomes(waiters)["ok"], f"revoked waiters have got locks that a rival holds: {dict(outcomes(waiters))}"
 
 
-@row()
+@row(long=True)
 def expired_waiter(cluster, library):
     """A waiter is cut off until its lease expires. It joins the queue again in Go, and fails in Rust and Python."""
     name, client = f"locks/{library}", library.connect()
@@ -106,7 +106,7 @@ def expired_waiter(cluster, library):
     client.expect_held(waiter.number)
 
 
-@row(quick=True)
+@row()
 def paused_holder(cluster, library):
     """A holder is paused beyond its TTL. The check that its guide teaches reports the loss before the next step."""
     # A late check loses a race with the library's timer, so each process is another chance to go wrong.
@@ -128,7 +128,7 @@ def paused_holder(cluster, library):
     assert not late, f"{late} of {len(jobs)} holders have taken a step after their lock had expired"
 
 
-@row("deleted", "overwritten", quick=["deleted"])
+@row("deleted", "overwritten", long=["overwritten"])
 def broken_key(cluster, library, change):
     """An operator deletes a holder's key, or moves it to another lease. The holder learns of it, and frees the lock."""
     name, client = f"locks/{library}", library.connect()
@@ -143,7 +143,7 @@ def broken_key(cluster, library, change):
     client.lock(name)
 
 
-@row(quick=True)
+@row()
 def holder_is_named(cluster, library):
     """A lock without a value of its own tells the operator which host and process hold it."""
     client = library.connect()
@@ -173,7 +173,7 @@ def free(cluster, what):
     cluster.put("probe")
 
 
-@row(*FULL, flags=SMALL_INDEX)
+@row(*FULL, flags=SMALL_INDEX, long=True)
 def full(cluster, library, what):
     """While the disk or index is full, errors name the cause. A holder stays, and its waiter and new callers resume."""
     name, client = f"locks/{library}", library.connect()
@@ -193,7 +193,7 @@ def full(cluster, library, what):
     client.lock(long_name)
 
 
-@row()
+@row(long=True)
 def restore(cluster, library):
     """After a restore, errors name the cause, holders and waiters end, and a new client gets a higher token."""
     name, client = f"locks/{library}", library.connect()
@@ -209,7 +209,7 @@ def restore(cluster, library):
     assert library.connect().begin_lock(name).value() > token
 
 
-@row(*FULL, flags=SMALL_INDEX, apart=True)
+@row(*FULL, flags=SMALL_INDEX, apart=True, long=True)
 def election_loop_when_full(cluster, library, what):
     """An election loop keeps campaigning while the disk or index is full, and wins once there is room."""
     fill(cluster, what)
@@ -221,7 +221,7 @@ def election_loop_when_full(cluster, library, what):
     terms.wait_for_items(bool, "the candidate leads")
 
 
-@row()
+@row(long=True)
 def election_loop_after_restore(cluster, library):
     """After a restore, an election loop ends and names the cause. It wins again with a new client, as the runbook says."""
     before = library.connect().begin("lead", key=f"elections/{library}", ttl=10)
@@ -234,7 +234,7 @@ def election_loop_after_restore(cluster, library):
     assert after.items[0] > before.items[-1], "the fencing token has not grown"
 
 
-@row(size=3)
+@row(size=3, long=True)
 def broken_unseen(cluster, library):
     """Keys are deleted and compacted while their holder is cut off. It learns of each loss, and keeps its other locks."""
     client = library.connect()

@@ -5,7 +5,7 @@ from itertools import count
 from harness.table import row
 
 
-@row(flags=["--range-pairs-max=100"], quick=True)
+@row(flags=["--range-pairs-max=100"])
 def long_listing(cluster, library):
     """A prefix has more keys than one response can carry. A listing without a limit has all of them."""
     keys = [f"users/{number:03}" for number in range(250)]
@@ -15,7 +15,7 @@ def long_listing(cluster, library):
     assert listed == [[key, "x"] for key in keys], f"the listing has {len(listed)} of {len(keys)} keys"
 
 
-@row(flags=["--range-pairs-max=4"], quick=True)
+@row(flags=["--range-pairs-max=4"])
 def bounds(cluster, library):
     """Listings, counts and deletions respect a prefix or a range. Listings also respect their limit and order."""
     prefix, client = f"{library}/", library.connect()
@@ -43,7 +43,7 @@ def bounds(cluster, library):
     assert [pair["key"] for pair in cluster.pairs(str(library))] == neighbors
 
 
-@row(flags=["--range-pairs-max=2"])
+@row(flags=["--range-pairs-max=2"], long=True)
 def one_revision(cluster, library):
     """Transactions keep rewriting all keys of a prefix. A stream, and a listing of many pages, show only one of them."""
     keys, values = [f"{library}/{number:02}" for number in range(100)], map(str, count())

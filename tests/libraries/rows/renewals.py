@@ -16,7 +16,7 @@ def find_lost(client, locks):
     return {name for name, lock in locks.items() if not client.do("held", lock=lock)}
 
 
-@row("killed", "paused", size=3)
+@row("killed", "paused", size=3, long=True)
 def mixed_ttls(cluster, library, fault):
     """The leader fails, and later the client is cut off. A lock is lost only if that outlasts its own TTL."""
     client = library.connect()
@@ -51,7 +51,7 @@ def add_limited_user(cluster):
     cluster.token = cluster.command("auth", "login").strip()
 
 
-@row("revoked", "forbidden", size=3)
+@row("revoked", "forbidden", size=3, long=True)
 def some_of_many(cluster, library, trouble):
     """Some of a client's leases are revoked or forbidden while the leader fails. It loses exactly those locks."""
     login = {}
@@ -96,7 +96,7 @@ def interrupt(cluster, what):
     cluster.start_all()
 
 
-@row("clients", "peers", size=3)
+@row("clients", "peers", size=3, long=True)
 def flapping(cluster, library, what):
     """The members' links fail briefly, again and again. Locks stay, each write is applied once, and a watch sees it."""
     client, numbers = library.connect(), count()

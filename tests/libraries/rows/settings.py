@@ -52,7 +52,7 @@ def compare_with_commands(cluster, library, working, failing):
     assert not differences, "unlike with the commands:\n" + "\n".join(differences)
 
 
-@row(quick=True)
+@row()
 def endpoints(cluster, library):
     """Every form of QUORATE_ENDPOINTS means what it means to the commands."""
     cluster.network.groups["_quorate"] = [1]
@@ -78,7 +78,7 @@ def save_certificates(cluster):
     Path("both.pem").write_text(Path("client.pem").read_text() + Path("client-key.pem").read_text())
 
 
-@row(tls=True)
+@row(tls=True, long=True)
 def tls(cluster, library):
     """Every form of the variables for TLS means what it means to the commands."""
     yield lambda: save_certificates(cluster)
@@ -110,7 +110,7 @@ def save_secrets(cluster):
     return token
 
 
-@row(quick=True)
+@row()
 def secrets(cluster, library):
     """Every form of the variables for passwords and tokens means what it means to the commands."""
     token = yield lambda: save_secrets(cluster)
@@ -145,7 +145,7 @@ def replace(cluster, file):
     cluster.restart_in_turn()
 
 
-@row("certificate", "ca", "password", tls=True, quick=["certificate"])
+@row("certificate", "ca", "password", tls=True, long=["ca", "password"])
 def replaced(cluster, library, file):
     """A file is replaced, and the members restart and accept only the new one. The holder keeps its lock."""
     login = {}
@@ -165,7 +165,7 @@ def expect_unused(stranger, library):
     assert found and not found.get("kvs"), f"the client has written to the other cluster: {found}"
 
 
-@row("option", "variable", quick=["variable"])
+@row("option", "variable", long=["option"])
 def cluster_id(cluster, library, source):
     """A client that knows its cluster's id never uses an endpoint of another cluster."""
     stranger = yield cluster.start_stranger
@@ -189,7 +189,7 @@ def cluster_id(cluster, library, source):
     expect_unused(stranger, library)
 
 
-@row()
+@row(long=True)
 def cluster_id_forms(cluster, library):
     """Every form of QUORATE_CLUSTER_ID means what it means to the commands."""
     cluster.put("key")
@@ -201,7 +201,7 @@ def cluster_id_forms(cluster, library):
     )
 
 
-@row(size=3)
+@row(size=3, long=True)
 def misleading_addresses(cluster, library):
     """The addresses that the members advertise lead to another cluster, as behind a tunnel. It serves no call."""
     stranger = yield cluster.start_stranger

@@ -17,7 +17,7 @@ def drain(waiters):
         waiters.pop(holders[-1]).do("unlock", lock=holders[-1].number)
 
 
-@row(quick=True)
+@row()
 def semaphore(cluster, library):
     """The callers of all libraries together hold as many permits as a semaphore has, and never more."""
     client = library.connect()
@@ -29,7 +29,7 @@ def semaphore(cluster, library):
     yield lambda: drain(dict(waiters))
 
 
-@row(quick=True)
+@row()
 def shared_lock(cluster, library):
     """Readers of all libraries hold a lock together. A writer waits for them, and later readers wait for the writer."""
     client = library.connect()
@@ -57,7 +57,7 @@ def shared_lock(cluster, library):
     late_reader.value()
 
 
-@row(quick=True)
+@row()
 def update(cluster, library):
     """All libraries increment one key concurrently. No increment is lost or repeated, and the key keeps its lease."""
     lease = yield cluster.enqueue

@@ -6,7 +6,7 @@ from harness.table import row
 from harness.waiting import PATIENCE, eventually
 
 
-@row(size=3, quick=True)
+@row(size=3)
 def hanging_endpoint(cluster, library):
     """A watch starts while its first endpoint hangs. It misses no change after its documented start."""
     victim = yield cluster.follower
@@ -23,7 +23,7 @@ def hanging_endpoint(cluster, library):
     assert watch.items == keys, f"the watch has reported {watch.items}"
 
 
-@row(size=3)
+@row(size=3, long=True)
 def own_write(cluster, library):
     """A watch without a start does not report the client's earlier write, even if its member lags."""
     laggard = yield cluster.follower
@@ -49,7 +49,7 @@ def own_write(cluster, library):
     assert all(watch.items[0].endswith("later") for watch in watches), "a watch has reported its client's earlier write"
 
 
-@row(quick=True)
+@row()
 def future_revision(cluster, library):
     """A watch from beyond the cluster's next revision, as after a rebuild, fails. One from the next revision works."""
     revision = yield lambda: cluster.put("key")
@@ -66,7 +66,7 @@ def future_revision(cluster, library):
     watch.wait_for_items(bool, "the watch from the next revision has the change")
 
 
-@row()
+@row(long=True)
 def rebuilt_cluster(cluster, library):
     """The cluster starts again from empty disks. An open watch fails, and names the cause."""
     watch = library.connect().watch(f"{library}/")
@@ -77,7 +77,7 @@ def rebuilt_cluster(cluster, library):
     assert watch.reason(PATIENCE) == "wrong_cluster", f"the watch has ended with {watch.failure()}"
 
 
-@row(size=3)
+@row(size=3, long=True)
 def lost_quorum(cluster, library):
     """A program that follows keys can tell when the cluster has lost its quorum, and when it is back."""
     contact = library.connect().begin("mirror", key=f"{library}/")
@@ -90,7 +90,7 @@ def lost_quorum(cluster, library):
     contact.wait_for_items(lambda states: states[-1], "the mirror is in contact again")
 
 
-@row()
+@row(long=True)
 def quiet_key(cluster, library):
     """Other keys change, old history is compacted, and the member restarts. A watch on a quiet key continues."""
     watch = library.connect().watch(f"{library}/")
@@ -103,7 +103,7 @@ def quiet_key(cluster, library):
     watch.wait_for_items(bool, "the watch has the change")
 
 
-@row(quick=True)
+@row()
 def previous_values(cluster, library):
     """On request, the event of an overwrite or a deletion has the previous value. Other watches get none."""
     key, client = f"{library}/key", library.connect()
@@ -117,7 +117,7 @@ def previous_values(cluster, library):
         assert watch.items == expected, f"the watch has reported {watch.items}"
 
 
-@row(quick=True)
+@row()
 def observer(cluster, library):
     """An observer reports each leader with its token and value, a new value, and an election without a leader."""
     name = f"elections/{library}"
@@ -142,7 +142,7 @@ def expect_copy(mirror, *keys):
     mirror.wait_for_items(lambda copies: copies[-1:] == [pairs], f"the mirror has exactly {keys}")
 
 
-@row()
+@row(long=True)
 def compacted_mirror(cluster, library):
     """A mirror misses changes, which are then compacted. It reads its keys again, and follows later changes."""
     old, new, later = (f"{library}/{number}" for number in range(3))
@@ -163,7 +163,7 @@ def compacted_mirror(cluster, library):
     expect_copy(mirror, new, later)
 
 
-@row()
+@row(long=True)
 def rolled_back_cluster(cluster, library):
     """The members return to an older copy of their disks. A mirror and a waiter read their keys again, and continue."""
     name, client = f"locks/{library}", library.connect()
@@ -189,7 +189,7 @@ def rolled_back_cluster(cluster, library):
     waiter.value()
 
 
-@row("follower", "leader", size=3)
+@row("follower", "leader", size=3, long=True)
 def lagging_member(cluster, library, role):
     """Watches start and resume on a member that lacks their revision. They wait for it, and report each change once."""
     laggard = yield getattr(cluster, role)
@@ -213,7 +213,7 @@ def lagging_member(cluster, library, role):
         assert watch.items == expected, f"the watch has reported {watch.items}"
 
 
-@row(size=3)
+@row(size=3, long=True)
 def slow_member(cluster, library):
     """A member is in touch with its leader, but seconds behind. A watch from the cluster's next revision waits for it."""
     laggard = yield cluster.follower
