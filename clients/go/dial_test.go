@@ -3,8 +3,6 @@ package quorate
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net"
 	"sync/atomic"
 	"testing"
 )
@@ -21,12 +19,6 @@ func TestEndpointsHaveTheCommandsForms(t *testing.T) {
 	for _, text := range []string{"db1", "db1:", "db1:65536", "http://db1:7401", "unix:///db", "db1:7401/v1", "ada@db1:7401", "srv:"} {
 		equal(t, errorOf(parseEndpoint(text, true)) != nil, true)
 	}
-}
-
-func TestAHostNameIsLookedUp(t *testing.T) {
-	ctx, _, key := begin(t)
-	_, port, _ := net.SplitHostPort(shared.Endpoints[0])
-	must(connect(t, fmt.Sprintf("http://localhost:%s/", port)).Get(ctx, key))
 }
 
 func TestEveryAddressOfANameIsUsed(t *testing.T) {

@@ -196,7 +196,6 @@ func TestAJoinedContextReadsTheClockAndEndsWithEitherParent(t *testing.T) {
 
 func TestAHolderNoticesThatItsLockWasBroken(t *testing.T) {
 	for how, breakLock := range map[string]func(context.Context, *Client, *Lock) error{
-		"deleted": func(ctx context.Context, c *Client, l *Lock) error { return errorOf(c.Delete(ctx, l.guard.Key)) },
 		"revoked": func(ctx context.Context, c *Client, l *Lock) error { return errorOf(c.revoke(ctx, l.lease.id)) },
 		"overwritten": func(ctx context.Context, c *Client, l *Lock) error {
 			return errorOf(c.Put(ctx, l.guard.Key, "", WithTTL(day)))

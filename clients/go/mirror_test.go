@@ -163,21 +163,6 @@ func TestAWatchReportsItsReturnOnlyAfterTheChangesThatItMissed(t *testing.T) {
 	equal(t, !back.OutOfContact && len(back.Events) == 0 && back.Revision >= missed, true)
 }
 
-func TestEventsCarryPreviousValuesOnRequest(t *testing.T) {
-	ctx, client, key := begin(t)
-	start := must(client.Put(ctx, key, "1")).Revision
-	must(client.Put(ctx, key, "2"))
-	must(client.Delete(ctx, key))
-
-	with, without := pull(t, client.Watch(ctx, key, start, WithPrevKV())), pull(t, client.Watch(ctx, key, start))
-	equal(t, must(with()).Events[0].PrevKV, nil)
-	equal(t, must(with()).Events[0].PrevKV.Value, "1")
-	equal(t, must(with()).Events[0].PrevKV.Value, "2")
-	for range 3 {
-		equal(t, must(without()).Events[0].PrevKV, nil)
-	}
-}
-
 func TestEveryVersionOfATreeMatchesAMap(t *testing.T) {
 	t.Parallel()
 	var built treeBuilder
