@@ -108,11 +108,15 @@ func TestAStreamThatIsInterruptedEndsWithAnError(t *testing.T) {
 }
 
 func TestFindingTheNextOfManyJobsTakesFewBytes(t *testing.T) {
+	checkBytesOfNextJob(t, 500)
+}
+
+func TestLongFindingTheNextOfVeryManyJobsTakesFewBytes(t *testing.T) {
+	checkBytesOfNextJob(t, 20_000)
+}
+
+func checkBytesOfNextJob(t *testing.T, jobs int) {
 	ctx, direct, p := begin(t)
-	jobs := 20_000
-	if testing.Short() {
-		jobs = 500
-	}
 	for first := 0; first < jobs; first += 100 {
 		var txn Txn
 		for i := range 100 {

@@ -1,29 +1,34 @@
 #!/bin/sh
 # Tests the Go module on real members. scripts/check/scripts.sh lints it.
-#   scripts/test/go.sh test [ARGS…]      runs its tests with the race detector; ARGS go to `go test`
-#   scripts/test/go.sh torture [ARGS…]   runs the scheduler example through faults, and the module through
-#                                        `quorate torture`; ARGS go to each run of that
+#   scripts/test/go.sh ci [ARGS…]     runs all but the long tests, with the race detector; ARGS go to `go test`
+#   scripts/test/go.sh long [ARGS…]   runs the long tests, and then the module through `quorate torture`; ARGS go to
+#                                     each run of that
+# A test is long if its name begins with the word TestLong.
 # The members run QUORATE_BIN, or else the slow tests' build.
 set -eu
 cd "$(dirname "$0")/../.."
 . scripts/lib.sh
 
 case "${1:-}" in
-    test | torture) task=$1 && shift ;;
-    *) fail "usage: $0 test [ARGS…] | torture [ARGS…]" ;;
+    ci | long) tier=$1 && shift ;;
+    *) fail "usage: $0 ci [ARGS…] | long [ARGS…]" ;;
 esac
-has_go_for clients/go "the $task of the Go module" || exit 0
+has_go_for clients/go "the $tier tests of the Go module" || exit 0
 
 QUORATE_BIN=$(realpath "${QUORATE_BIN:-$(scripts/build.sh checked)}")
 export QUORATE_BIN
 
-if [ "$task" = test ]; then
+long_tests='^TestLong[A-Z]'
+
+if [ "$tier" = ci ]; then
     # The race detector needs its own build of every dependency, which is faster without optimizations. Most tests wait
     # rather than compute, so many run at once.
-    exec go test -C clients/go -trimpath -race -gcflags 'all=-N -l -dwarf=false' -vet=off -count 1 -parallel 10 -short "$@" . ./examples/...
+    exec go test -C clients/go -trimpath -race -gcflags 'all=-N -l -dwarf=false' -vet=off -count 1 -parallel 10 \
+        -skip "$long_tests" "$@" ./...
 fi
 
-go test -C clients/go -trimpath -vet=off -count 1 ./examples/scheduler
+# With the flags of `go vet` and of the libraries' adapter, these two commands reuse their build of the dependencies.
+go test -C clients/go -trimpath -vet=off -count 1 -run "$long_tests" ./...
 
 work=target/torture/go
 rm -rf $work

@@ -208,10 +208,7 @@ func TestJobsSurviveTheCoordinatorAndSettingsApplyAtOnce(t *testing.T) {
 	r.finish()
 }
 
-func TestEachResultIsWrittenOnceThroughKillsPausesAndASplit(t *testing.T) {
-	if testing.Short() {
-		t.Skip("`scripts/test/go.sh torture` runs this test")
-	}
+func TestLongEachResultIsWrittenOnceThroughKillsPausesAndASplit(t *testing.T) {
 	r := startTrial(t)
 
 	ids := r.leaderAndFollowers()
