@@ -3,10 +3,14 @@
 use std::{future::Future, time::Duration};
 
 use quorate_raft::{health::Sickness, timeouts::Timeouts};
-use quorate_types::{Error, NodeId};
+use quorate_types::{CallOptions, Error, NodeId};
 use tokio::{sync::watch, time::sleep};
 
-use crate::{Node, leader::Leader};
+use crate::{
+    Node,
+    call::{Call, Origin, Patience},
+    leader::Leader,
+};
 
 /// A member does not lack a leader sooner than this, however short its election timeout. etcd's clients expect no
 /// less patience than etcd has by default.
@@ -93,6 +97,32 @@ impl Node {
 
     fn leaderless_time_max(&self) -> Duration {
         self.inner.reads.unconfirmed_time_max().max(LEADERLESS_TIME_MIN)
+    }
+
+    /// Waits until this member is no longer [out of touch](Node::is_out_of_touch), for as long as a client's read
+    /// waits for a leader. A member is briefly out of touch after its own pause, or after a stall of the disks or an
+    /// election, so that state alone is no reason to fail a request.
+    ///
+    /// # Errors
+    /// `NoLeader` or `NoQuorum` in a lasting outage, and `NotReady` if this member is sick or stays far behind.
+    pub async fn wait_until_in_touch(&self) -> Result<(), Error> {
+        if !self.is_out_of_touch() {
+            return Ok(());
+        }
+
+        let leadership = &self.inner.leadership;
+        let call = Call { patience: Patience::of(Origin::Client(0)), ..self.begin(CallOptions::default()) };
+        let mut search = leadership.search_leader(&call)?;
+        while self.is_out_of_touch() {
+            leadership.check_is_fit_to_read(&call)?;
+            let error = if self.is_contact_overdue() {
+                leadership.outage_error()
+            } else {
+                Error::NotReady("it has lost touch with the other members".to_owned())
+            };
+            search.retry(error).await?;
+        }
+        Ok(())
     }
 
     /// Completes when this member is [out of touch](Node::is_out_of_touch).

@@ -85,7 +85,7 @@ pub async fn watch(rpc: &Rpc, node: &Node, memory: &CallMemory, key: Bytes, args
             return Err(convert::error::from_detail(reason, &response.cancel_message).into());
         }
         if response.out_of_touch && changes.events.is_empty() {
-            return Err(Error::NoQuorum.into());
+            node.wait_until_in_touch().await?;
         }
         let header = convert::answer::header(response.header)?;
         if !response.created {
