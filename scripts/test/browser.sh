@@ -1,8 +1,8 @@
 #!/bin/sh
 # Checks and tests the pages: the console, the playground and the report. `make deps` installs what this needs.
 #   scripts/test/browser.sh check          runs tsc and eslint on all JavaScript that is not in scripts/check/exempt.txt
-#   scripts/test/browser.sh test [ARGS…]   runs tests/browser in Chromium; ARGS go to `playwright test`
-#   scripts/test/browser.sh long [ARGS…]   runs the tests with the tag @long instead, and a short check in Firefox
+#   scripts/test/browser.sh ci [ARGS…]     runs the tests without the tag @long in Chromium; ARGS go to `playwright test`
+#   scripts/test/browser.sh long [ARGS…]   runs the tests with that tag, which include a short check in Firefox
 # Variables:
 #   QUORATE_BIN      the program to test [default: the one of the slow tests, which is built first]
 #   CHROMIUM         the browser [default: chromium, from the PATH]
@@ -37,12 +37,12 @@ case "${1:-}" in
         # shellcheck disable=SC2086 # one word per file
         $tools/eslint --max-warnings 0 --config tests/browser/eslint.config.js $files
         ;;
-    test | long)
+    ci | long)
         TIER=$1
         shift
         [ -x $tools/playwright ] || give_up "the browser tests" "Node with the packages of tests/browser"
         CHROMIUM=$(command -v "${CHROMIUM:-chromium}") || give_up "the browser tests" "Chromium"
-        FIREFOX=$(command -v "${FIREFOX:-firefox-esr}") || [ "$TIER" = test ] || lacks "the check in Firefox" "Firefox"
+        FIREFOX=$(command -v "${FIREFOX:-firefox-esr}") || [ "$TIER" = ci ] || lacks "the check in Firefox" "Firefox"
         [ -n "${QUORATE_BIN:-}${FROM_SOURCE:-}" ] || QUORATE_BIN=$(scripts/build.sh checked)
         QUORATE_BIN=$(realpath "${QUORATE_BIN:-$(target_dir)/checked/quorate}")
         export CHROMIUM FIREFOX QUORATE_BIN TIER
@@ -50,7 +50,7 @@ case "${1:-}" in
         exec $tools/playwright test --config tests/browser "$@"
         ;;
     *)
-        echo "usage: $0 check | test [ARGS…] | long [ARGS…]" >&2
+        echo "usage: $0 check | ci [ARGS…] | long [ARGS…]" >&2
         exit 2
         ;;
 esac

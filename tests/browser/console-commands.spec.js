@@ -41,7 +41,7 @@ test("no page suggests a command that this file does not run", async () => {
   ]);
 });
 
-test("the command of each empty tab fills that tab", async ({ page, start, fresh }) => {
+test("the command of each empty tab fills that tab", { tag: "@long" }, async ({ page, start, fresh }) => {
   const url = await start("console", ...fresh.options).url();
   const main = page.getByRole("main");
   const visit = async (/** @type {string} */ place) => {
@@ -71,7 +71,7 @@ test("the command of each empty tab fills that tab", async ({ page, start, fresh
   }
 });
 
-test("a queue that the page cuts short or does not read can be inspected", async ({ page, start, cluster }) => {
+test("a queue that the page cuts short or does not read can be inspected", { tag: "@long" }, async ({ page, start, cluster }) => {
   const name = "-long queue";
   const leases = await Promise.all(Array.from({ length: 52 }, () => cluster.gateway("lease/grant", { TTL: 3000 })));
   await cluster.put(...leases.map(({ ID }) => /** @type {[string, string, string]} */ ([`${name}/${BigInt(ID).toString(16)}`, "", ID])));
@@ -89,7 +89,7 @@ test("a queue that the page cuts short or does not read can be inspected", async
   await Promise.all(leases.map(({ ID }) => cluster.gateway("lease/revoke", { ID })));
 });
 
-test("a command has the console's TLS options", async ({ page, start, secure }) => {
+test("a command has the console's TLS options", { tag: "@long" }, async ({ page, start, secure }) => {
   await page.goto(`${await start("console", ...secure.options, ...secure.tls).url()}#leases`);
   await expectSuccess(page.getByRole("main"));
   await expect(page.locator(".countdown")).toHaveCount(1);

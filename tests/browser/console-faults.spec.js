@@ -2,7 +2,7 @@
 
 import { expect, panes, test } from "./support/console.js";
 
-test("over TLS, the page names each stage of an outage, and recovers", async ({ page, start, secure }) => {
+test("over TLS, the page names each stage of an outage, and recovers", { tag: "@long" }, async ({ page, start, secure }) => {
   const { tls } = secure;
   // On a busy machine, an election can leave the outcome of a write unknown.
   await expect(() => secure.client(["put", "greeting", "hello", ...tls])).toPass();
@@ -40,7 +40,7 @@ test("over TLS, the page names each stage of an outage, and recovers", async ({ 
   await expect(page.getByRole("alert")).toHaveCount(0);
 });
 
-test("a watch is not called live after the console has ended", async ({ page, start, cluster }) => {
+test("a watch is not called live after the console has ended", { tag: "@long" }, async ({ page, start, cluster }) => {
   const program = start("console", ...cluster.options);
   await page.goto(`${await program.url()}#watch`);
   await expect(page.getByText("● live")).toBeVisible();
@@ -68,7 +68,7 @@ test("an open tab of keys notices an outage and its end, and keeps its draft", {
   await expect(detail.getByRole("textbox", { name: "Value" })).toHaveValue("draft");
 });
 
-test("without a quorum, a watch says so, and a key loads or is read stale", async ({ page, start, three }) => {
+test("without a quorum, a watch says so, and a key loads or is read stale", { tag: "@long" }, async ({ page, start, three }) => {
   await expect(() => three.client(["put", "greeting", "hello"])).toPass();
   await expect(() => three.client(["get", "greeting", "--route", "1"])).toPass();
   const url = await start("console", "--endpoints", three.address(1), "--timeout", "2s").url();

@@ -2,7 +2,7 @@
 
 import { expect, lookUp, panes, test } from "./support/console.js";
 
-test("a deleted key has the history that the command lists, and can be restored", async ({ page, start, cluster }) => {
+test("a deleted key has the history that the command lists, and can be restored", { tag: "@long" }, async ({ page, start, cluster }) => {
   for (const value of ["first", "second"]) await cluster.put(["gone", value]);
   await cluster.client(["del", "gone"]);
   await page.goto(`${await start("console", "--allow-writes", ...cluster.options).url()}#keys`);
@@ -23,7 +23,7 @@ test("a deleted key has the history that the command lists, and can be restored"
   await expect(rows.locator("td:nth-child(2)")).toHaveText(changes.map((change) => String(change.revision)));
 });
 
-test("a link to an old revision restores it over the present key, with its lease", async ({ page, start, cluster }) => {
+test("a link to an old revision restores it over the present key, with its lease", { tag: "@long" }, async ({ page, start, cluster }) => {
   const { ID: lease } = await cluster.gateway("lease/grant", { TTL: 3000 });
   await cluster.put(["reborn", "old", lease]);
   const revision = await cluster.revision();
@@ -39,7 +39,7 @@ test("a link to an old revision restores it over the present key, with its lease
   await expect(detail.getByRole("link", { name: lease })).toBeVisible();
 });
 
-test("a key whose lease has ended is not restored, but its value can be saved again", async ({ page, start, cluster }) => {
+test("a key whose lease has ended is not restored, but its value can be saved again", { tag: "@long" }, async ({ page, start, cluster }) => {
   const { ID: lease } = await cluster.gateway("lease/grant", { TTL: 3000 });
   await cluster.put(["expired", "alive", lease]);
   await cluster.gateway("lease/revoke", { ID: lease });
@@ -53,7 +53,7 @@ test("a key whose lease has ended is not restored, but its value can be saved ag
   expect((await cluster.client(["get", "expired"])).trim()).toBe("alive");
 });
 
-test("a version that was written before a compaction can be restored if it was deleted after it", async ({ page, start, cluster }) => {
+test("a version that was written before a compaction can be restored if it was deleted after it", { tag: "@long" }, async ({ page, start, cluster }) => {
   await cluster.put(["ancient", "kept"]);
   await cluster.compact();
   await cluster.client(["del", "ancient"]);
@@ -75,7 +75,7 @@ test("on a phone, the history has room for its values", { tag: "@long" }, async 
   expect(await values.evaluateAll((cells) => cells.map((cell) => cell.scrollWidth - cell.clientWidth))).toEqual([0, 0]);
 });
 
-test("nothing that needs a compacted or a future revision reports an outage", async ({ page, start, cluster }) => {
+test("nothing that needs a compacted or a future revision reports an outage", { tag: "@long" }, async ({ page, start, cluster }) => {
   for (const value of ["one", "two", "three"]) await cluster.put(["compacted", value]);
   const old = (await cluster.revision()) - 1;
   const url = `${await start("console", "--allow-writes", ...cluster.options).url()}#keys?key=compacted`;

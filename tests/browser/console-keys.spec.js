@@ -4,7 +4,7 @@ import { readFile } from "node:fs/promises";
 
 import { expect, lookUp, panes, test } from "./support/console.js";
 
-test("the tree is paged, searched and walked by keyboard", async ({ page, start, cluster }) => {
+test("the tree is paged, searched and walked by keyboard", { tag: "@long" }, async ({ page, start, cluster }) => {
   const names = Array.from({ length: 130 }, (_, i) => String(i).padStart(3, "0"));
   await cluster.put(...names.map((name) => /** @type {[string, string]} */ ([`tree/${name}`, `leaf ${name}`])));
   await page.goto(`${await start("console", ...cluster.options).url()}#keys`);
@@ -34,7 +34,7 @@ test("the tree is paged, searched and walked by keyboard", async ({ page, start,
   await expect(tree.getByRole("alert")).toContainText("is not an escape");
 });
 
-test("the history compares and restores versions, and ends where it was compacted", async ({ page, start, cluster }) => {
+test("the history compares and restores versions, and ends where it was compacted", { tag: "@long" }, async ({ page, start, cluster }) => {
   for (const port of [1, 2, 3]) await cluster.put(["settings", `host a\nport ${port}\nmode b`]);
   await page.goto(`${await start("console", "--allow-writes", ...cluster.options).url()}#keys?key=settings`);
   const { detail } = panes(page);
@@ -83,7 +83,7 @@ test("an edit never overwrites a version that its author has not seen", async ({
   await expect(detail).toContainText("This key does not exist");
 });
 
-test("after a conflict, the page shows the other value, and can save over it", async ({ page, start, cluster }) => {
+test("after a conflict, the page shows the other value, and can save over it", { tag: "@long" }, async ({ page, start, cluster }) => {
   await cluster.put(["contested", "first"]);
   await page.goto(`${await start("console", "--allow-writes", ...cluster.options).url()}#keys?key=contested`);
   const { detail } = panes(page);
@@ -108,7 +108,7 @@ test("after a conflict, the page shows the other value, and can save over it", a
   await expect(detail.locator(".value")).toHaveText("wanted");
 });
 
-test("the notice of a change is gone when the next form opens", async ({ page, start, cluster }) => {
+test("the notice of a change is gone when the next form opens", { tag: "@long" }, async ({ page, start, cluster }) => {
   await cluster.put(["noticed", "first"]);
   await page.goto(`${await start("console", "--allow-writes", ...cluster.options).url()}#keys?key=noticed`);
   const { detail } = panes(page);
@@ -124,7 +124,7 @@ test("the notice of a change is gone when the next form opens", async ({ page, s
   }
 });
 
-test("a key that is too long for a URL is listed, and says why it does not open", async ({ page, start, cluster }) => {
+test("a key that is too long for a URL is listed, and says why it does not open", { tag: "@long" }, async ({ page, start, cluster }) => {
   await cluster.put([`long/${"k".repeat(70_000)}`, ""]);
   await page.goto(`${await start("console", ...cluster.options).url()}#keys?by=prefix&text=long/`);
   const { tree, detail } = panes(page);
@@ -132,7 +132,7 @@ test("a key that is too long for a URL is listed, and says why it does not open"
   await expect(detail.getByRole("alert")).toContainText("too long for this page");
 });
 
-test("a large binary value is shown in part, downloaded whole, and survives an edit", async ({ page, start, cluster }) => {
+test("a large binary value is shown in part, downloaded whole, and survives an edit", { tag: "@long" }, async ({ page, start, cluster }) => {
   const value = Buffer.from(Array.from({ length: 100_000 }, (_, i) => i % 251));
   await cluster.put(["large", value]);
   await page.goto(`${await start("console", "--allow-writes", ...cluster.options).url()}#keys?key=large`);
@@ -145,7 +145,7 @@ test("a large binary value is shown in part, downloaded whole, and survives an e
   expect((await readFile(await download.path())).equals(value)).toBe(true);
 });
 
-test("the way back from stale data keeps the chosen key", async ({ page, start, cluster }) => {
+test("the way back from stale data keeps the chosen key", { tag: "@long" }, async ({ page, start, cluster }) => {
   await cluster.put(["stale", "chosen"]);
   await page.goto(`${await start("console", ...cluster.options).url()}#keys?stale=1`);
   const { tree, detail } = panes(page);

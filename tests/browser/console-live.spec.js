@@ -2,7 +2,7 @@
 
 import { expect, lookUp, test } from "./support/console.js";
 
-test("a watch keeps a bounded number of rows, and resumes after a pause without a gap", async ({ page, start, cluster }) => {
+test("a watch keeps a bounded number of rows, and resumes after a pause without a gap", { tag: "@long" }, async ({ page, start, cluster }) => {
   await page.goto(`${await start("console", ...cluster.options).url()}#watch?prefix=watched/`);
   await expect(page.getByText("● live")).toBeVisible();
   await page.getByRole("button", { name: "Pause" }).click();
@@ -23,7 +23,7 @@ test("a watch keeps a bounded number of rows, and resumes after a pause without 
   await expect(page.getByRole("alert")).toContainText("is not an escape");
 });
 
-test("a watch keeps its log during a visit to a key, and adds what happened meanwhile", async ({ page, start, cluster }) => {
+test("a watch keeps its log during a visit to a key, and adds what happened meanwhile", { tag: "@long" }, async ({ page, start, cluster }) => {
   await page.goto(`${await start("console", ...cluster.options).url()}#watch?prefix=visited/`);
   await expect(page.getByText("● live")).toBeVisible();
   await cluster.put(["visited/before", "shown"]);
@@ -45,7 +45,7 @@ test("a watch keeps its log during a visit to a key, and adds what happened mean
   await expect(page.getByText("0 changes")).toBeVisible();
 });
 
-test("a selection survives the updates of Locks, Leases and Members", async ({ page, start, fresh }) => {
+test("a selection survives the updates of Locks, Leases and Members", { tag: "@long" }, async ({ page, start, fresh }) => {
   const url = await start("console", ...fresh.options).url();
   const lock = (/** @type {string} */ name) => start("lock", name, "--ttl", "5m", ...fresh.options);
   /** @type {(text: import("@playwright/test").Locator, update: () => Promise<void>) => Promise<void>} */
@@ -94,7 +94,7 @@ test("a lock shows its holder, its token and its queue, and follows a handover",
   await expect(rows).toHaveText([/holds.*bob/]);
 });
 
-test("a lock is found by a part of its name", async ({ page, start, cluster }) => {
+test("a lock is found by a part of its name", { tag: "@long" }, async ({ page, start, cluster }) => {
   for (const name of ["nightly/Backup", "nightly/report"]) start("lock", name, ...cluster.options);
   await page.goto(`${await start("console", ...cluster.options).url()}#locks`);
   await expect(page.locator(".lock h2", { hasText: "nightly/" })).toHaveCount(2);
@@ -105,7 +105,7 @@ test("a lock is found by a part of its name", async ({ page, start, cluster }) =
   await expect(page.getByText("No lock was found")).toBeVisible();
 });
 
-test("the page warns before it deletes the key of a lock, but not any other leased key", async ({ page, start, cluster }) => {
+test("the page warns before it deletes the key of a lock, but not any other leased key", { tag: "@long" }, async ({ page, start, cluster }) => {
   const { ID: lease } = await cluster.gateway("lease/grant", { TTL: 3000 });
   const { key } = await cluster.gateway("lock/lock", { name: btoa("guarded"), lease });
   await cluster.put(["guarded/data", "plain", lease]);
@@ -148,7 +148,7 @@ test("a save does not wait for the streams of six other pages", { tag: "@long" }
   }
 });
 
-test("a lease has its exact id, counts down, and stays on a key that is edited", async ({ page, start, cluster }) => {
+test("a lease has its exact id, counts down, and stays on a key that is edited", { tag: "@long" }, async ({ page, start, cluster }) => {
   const id = "9223372036854775805";
   await cluster.gateway("lease/grant", { ID: id, TTL: 3000 });
   await cluster.put(["leased", "before", id]);

@@ -2,7 +2,7 @@
 
 import { expect, lookUp, panes, test } from "./support/console.js";
 
-test("a backslash stands for itself in every field, unless the user asks for escapes", async ({ page, start, cluster }) => {
+test("a backslash stands for itself in every field, unless the user asks for escapes", { tag: "@long" }, async ({ page, start, cluster }) => {
   const url = await start("console", "--allow-writes", ...cluster.options).url();
   await page.goto(`${url}#keys`);
   const { tree, detail } = panes(page);
@@ -44,7 +44,7 @@ test("a backslash stands for itself in every field, unless the user asks for esc
   await expect(page.locator(".lock")).toContainText("carol");
 });
 
-test("every way to leave a draft asks first, and Back returns to the key", async ({ page, start, cluster }) => {
+test("every way to leave a draft asks first, and Back returns to the key", { tag: "@long" }, async ({ page, start, cluster }) => {
   const { ID: lease } = await cluster.gateway("lease/grant", { TTL: 3000 });
   for (const value of ["older", "saved"]) await cluster.put(["draft/a", value, lease], ["draft/b", "other"]);
   await page.goto(`${await start("console", "--allow-writes", ...cluster.options).url()}#keys?key=draft/b`);
@@ -94,7 +94,7 @@ test("every way to leave a draft asks first, and Back returns to the key", async
   expect(questions).toBe(ways.length + 1);
 });
 
-test("a change whose response was lost is recognized when it is repeated", async ({ page, start, cluster }) => {
+test("a change whose response was lost is recognized when it is repeated", { tag: "@long" }, async ({ page, start, cluster }) => {
   await page.goto(`${await start("console", "--allow-writes", ...cluster.options).url()}#keys`);
   const { detail } = panes(page);
   const click = (/** @type {string} */ name) => page.getByRole("button", { name, exact: true }).first().click();

@@ -50,7 +50,7 @@ async function editor(page, start, cluster) {
   };
 }
 
-test("a path is stored as typed, in a value with Windows line endings or an emoji", async ({ page, start, cluster }) => {
+test("a path is stored as typed, in a value with Windows line endings or an emoji", { tag: "@long" }, async ({ page, start, cluster }) => {
   const { open, save, field, detail } = await editor(page, start, cluster);
   const path = String.raw`tmp=C:\temp\new`;
 
@@ -63,7 +63,7 @@ test("a path is stored as typed, in a value with Windows line endings or an emoj
   }
 });
 
-test("a binary value keeps its escapes until it is text, and a bad escape is explained", async ({ page, start, cluster }) => {
+test("a binary value keeps its escapes until it is text, and a bad escape is explained", { tag: "@long" }, async ({ page, start, cluster }) => {
   const { open, save, field, escapes, detail } = await editor(page, start, cluster);
   await open(Buffer.from([0x5c, 0xff]));
   await expect(field).toHaveValue(String.raw`\\\xff`);

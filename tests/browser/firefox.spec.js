@@ -6,7 +6,7 @@ import { open, step } from "./support/playground.js";
 import { run } from "./support/program.js";
 import { expect, test } from "./support/test.js";
 
-test("the playground plays a story, and explains a stale read", async ({ page, start }) => {
+test("the playground plays a story, and explains a stale read", { tag: "@long" }, async ({ page, start }) => {
   const { cell } = await open(page, start("playground"));
   await step(page, "The leader is cut off");
   const { member } = await step(page, "Cut it off");
@@ -17,7 +17,7 @@ test("the playground plays a story, and explains a stale read", async ({ page, s
   await expect(page.getByRole("status")).toHaveAttribute("data-verdict", "ok");
 });
 
-test("the console opens every tab, shows a key, and follows its changes", async ({ page, start, cluster }) => {
+test("the console opens every tab, shows a key, and follows its changes", { tag: "@long" }, async ({ page, start, cluster }) => {
   await cluster.put(["firefox/key", "first"]);
   const url = await start("console", ...cluster.options).url();
 
@@ -34,7 +34,7 @@ test("the console opens every tab, shows a key, and follows its changes", async 
   await expect(page.locator("tbody tr").first()).toHaveText(/put.*firefox\/key.*second/);
 });
 
-test("the report shows its verdict, and zooms its timeline", async ({ page }, info) => {
+test("the report shows its verdict, and zooms its timeline", { tag: "@long" }, async ({ page }, info) => {
   const out = info.outputPath("run");
   await run(["torture", "--duration=10s", "--nemesis=partition", "--workload=register", "--seed=1", `--out=${out}`]);
 

@@ -14,19 +14,20 @@ const STALE = expect.stringMatching(/^\d+, stale by /);
 const NONE_STALE = expect.stringMatching(/^0 of \d+ stale$/);
 
 const VARIANTS = [
-  { name: "three members", nodes: "3", tag: [] },
-  { name: "five members", nodes: "5", tag: ["@long"] },
-  { name: "starting over before each step", nodes: "3", tag: ["@long"], startsOver: true },
+  { name: "three members", nodes: "3" },
+  { name: "five members", nodes: "5", tag: "@long" },
+  { name: "starting over before each step", nodes: "3", tag: "@long", startsOver: true },
 ];
 
 /**
- * Declares the test of a story in each variant. `next` presses a button of the story.
+ * Declares the test of a story in each variant, with the tag of either. `next` presses a button of the story.
  * @param {string} title
+ * @param {{tag?: string}} details
  * @param {(play: Play) => Promise<void>} body
  */
-function story(title, body) {
+function story(title, details, body) {
   for (const { name, nodes, tag, startsOver } of VARIANTS) {
-    test(`${title} (${name})`, { tag }, async ({ page, start }) => {
+    test(`${title} (${name})`, { tag: tag ?? details.tag }, async ({ page, start }) => {
       const next = async (/** @type {string} */ button) => {
         if (startsOver) await startOver(page);
         return step(page, button);
@@ -58,7 +59,7 @@ async function staleInVerdict(page, level) {
   return Number(await page.locator(`.verdict [data-level="${level}"] [data-stale]`).getAttribute("data-stale"));
 }
 
-story("three regions add a round trip to every read that needs another member", async ({ page, next, cell }) => {
+story("three regions add a round trip to every read that needs another member", { tag: "@long" }, async ({ page, next, cell }) => {
   const measure = async (/** @type {string} */ button) => {
     const { member, facts } = await next(button);
     for (const [level, latency] of Object.entries(facts)) await expectLatency(cell(level, member), latency);
@@ -81,7 +82,7 @@ story("three regions add a round trip to every read that needs another member", 
   expect(far.eventual).toBeLessThan(far.linearizable);
 });
 
-story("a leader that is cut off returns stale leader-local reads, and no stale linearizable ones", async ({ page, next, cell, track }) => {
+story("a leader that is cut off returns stale leader-local reads, and no stale linearizable ones", {}, async ({ page, next, cell, track }) => {
   const healthy = await next("The leader is cut off");
   for (const level of Object.keys(healthy.facts)) await expect(cell(level, healthy.member)).toContainText("current");
 
@@ -124,7 +125,7 @@ story("a leader that is cut off returns stale leader-local reads, and no stale l
   expect([verdict, guarantees.linearizable.linearizable.violations]).toEqual(["ok", 0]);
 });
 
-story("a slow clock makes lease reads stale, and the page's verdict is that of quorate check", async ({ page, next, cell, track }) => {
+story("a slow clock makes lease reads stale, and the page's verdict is that of quorate check", { tag: "@long" }, async ({ page, next, cell, track }) => {
   const slowed = await next("A slow clock");
   expect(slowed.facts).toEqual({ linearizable: NONE_STALE, lease: NONE_STALE });
   await expect(cell("lease", slowed.member)).toContainText("current");
@@ -194,7 +195,7 @@ test("the checker's step causes new stale reads if the user has started over sin
   await expect(page.getByRole("status")).toContainText(/stale lease reads?.* under a faulty clock/i);
 });
 
-story("a paused lock holder loses an update, unless its write is guarded", async ({ page, next }) => {
+story("a paused lock holder loses an update, unless its write is guarded", { tag: "@long" }, async ({ page, next }) => {
   const now = (/** @type {string} */ part) => page.locator(`.scene [data-part="${part}"] .toned`);
   const past = (/** @type {string} */ part) => page.locator(`.scene [data-part="${part}"] small`);
   const holders = (/** @type {object} */ facts) => Object.keys(facts).filter((label) => label.includes("token")).map((label) => label.replace(" locks", ""));
@@ -234,7 +235,7 @@ story("a paused lock holder loses an update, unless its write is guarded", async
   await expect(page.locator(".scene")).toBeHidden();
 });
 
-story("with local reads a distant member answers alone, and its death stalls writes", async ({ page, next, cell }) => {
+story("with local reads a distant member answers alone, and its death stalls writes", { tag: "@long" }, async ({ page, next, cell }) => {
   const before = await next("Every member reads locally");
   await expectLatency(cell("lease", before.member), before.facts["read via the leader"]);
   await expectLatency(page.locator(".written"), before.facts.write);

@@ -8,7 +8,7 @@ import { checkSavedHistory, open, save, step } from "./support/playground.js";
 import { run } from "./support/program.js";
 import { expect, test } from "./support/test.js";
 
-test("faults by click and by keyboard show in the grid, and healing ends them", async ({ page, start }) => {
+test("faults by click and by keyboard show in the grid, and healing ends them", { tag: "@long" }, async ({ page, start }) => {
   const { cell } = await open(page, start("playground"));
   const press = (/** @type {RegExp} */ name) => page.getByRole("button", { name }).press("Enter");
   const click = (/** @type {RegExp} */ name) => page.getByRole("button", { name }).click();
@@ -40,7 +40,7 @@ test("faults by click and by keyboard show in the grid, and healing ends them", 
   await Promise.all([page.waitForRequest(isStream), setHidden(false)]);
 });
 
-test("no value is called current while the page shows a later write", async ({ page, start }) => {
+test("no value is called current while the page shows a later write", { tag: "@long" }, async ({ page, start }) => {
   const { cell } = await open(page, start("playground"));
   await page.getByRole("button", { name: "Show all eight levels" }).click();
   await expect(cell("log", 1).locator("b")).toBeVisible();
@@ -60,7 +60,7 @@ test("no value is called current while the page shows a later write", async ({ p
   expect(outdated).toEqual([]);
 });
 
-test("a hostile value appears as text, and the checker notices that the playground never wrote it", async ({ page, start }) => {
+test("a hostile value appears as text, and the checker notices that the playground never wrote it", { tag: "@long" }, async ({ page, start }) => {
   const { cell, endpoints } = await open(page, start("playground"));
   const hostile = Buffer.concat([Buffer.from(`<img src=x>"'\x07`), Buffer.from([0xff])]);
   await run(["--endpoints", endpoints, "put", "playground/counter", "-"], hostile);
@@ -165,7 +165,7 @@ test("unknown members and stories are refused, and so are requests without the t
 });
 
 for (const signal of /** @type {const} */ (["SIGINT", "SIGKILL"])) {
-  test(`${signal} leaves no process and no file, even if a member is paused`, async ({ request, start }) => {
+  test(`${signal} leaves no process and no file, even if a member is paused`, { tag: "@long" }, async ({ request, start }) => {
     test.skip(!existsSync("/proc/self"), "the test finds processes in /proc");
     const playground = start("playground");
     const url = new URL(await playground.url());
@@ -208,7 +208,7 @@ function readProc(pid, file) {
 }
 
 for (const nodes of ["3", "5"]) {
-  test(`no word is clipped at any width, with ${nodes} members`, async ({ page, start }) => {
+  test(`no word is clipped at any width, with ${nodes} members`, { tag: "@long" }, async ({ page, start }) => {
     await open(page, start("playground", "--nodes", nodes));
     await page.getByRole("button", { name: "Show all eight levels" }).click();
     await expect(page.getByText("current, local").first()).toBeVisible();
@@ -222,7 +222,7 @@ for (const nodes of ["3", "5"]) {
   });
 }
 
-test("the labels of five members in three regions do not cover each other, and large counts keep their distance", async ({ page, start }) => {
+test("the labels of five members in three regions do not cover each other, and large counts keep their distance", { tag: "@long" }, async ({ page, start }) => {
   await open(page, start("playground", "--nodes", "5"));
   await page.getByRole("button", { name: "Three regions", exact: true }).click();
   // These are the only links within a region, so now every link has a label.

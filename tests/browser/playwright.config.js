@@ -11,11 +11,10 @@ const firefox = {
   use: { browserName: "firefox", channel: "moz-firefox", launchOptions: { executablePath: FIREFOX } },
 };
 
-const longTier = [{ ...chromium, grep: /@long/ }, ...(FIREFOX ? [firefox] : [])];
-
 export default defineConfig({
   testMatch: "*.spec.js",
-  projects: TIER === "long" ? longTier : [{ ...chromium, grepInvert: /@long/ }],
+  projects: FIREFOX ? [chromium, firefox] : [chromium],
+  ...(TIER === "long" ? { grep: /@long/ } : { grepInvert: /@long/ }),
   outputDir: "../../target/browser",
   reporter: "list",
   forbidOnly: true,

@@ -115,7 +115,7 @@ function placeInTimeline(page, index) {
   return page.evaluate(`({ x: xOf(OPS.call[${at}]), y: yOf(SESSION_ROWS[OPS.row[${at}]]) + layout.lane / 2 })`);
 }
 
-test("the report of a run shows its verdict, its levels, its faults and a timeline", async ({ page }, info) => {
+test("the report of a run shows its verdict, its levels, its faults and a timeline", { tag: "@long" }, async ({ page }, info) => {
   test.slow();
   const out = info.outputPath("run");
   await run(["torture", "--duration=10s", "--nemesis=partition", "--workload=register", "--seed=1", `--out=${out}`]);
@@ -149,7 +149,7 @@ test("the report leads to a violation, and shows values as text", async ({ page 
   await expect(page.locator("#case")).toContainText("<b>old</b>");
 });
 
-test("stale lease reads under a slow clock are the verdict", async ({ page }) => {
+test("stale lease reads under a slow clock are the verdict", { tag: "@long" }, async ({ page }) => {
   await openReport(page, STALE_READS);
 
   const verdict = page.locator("#verdict .verdict");
@@ -160,7 +160,7 @@ test("stale lease reads under a slow clock are the verdict", async ({ page }) =>
   await expect(page.locator("main")).not.toContainText("No violations");
 });
 
-test("the stalest follower read names the write that it missed and the fault on its member", async ({ page }) => {
+test("the stalest follower read names the write that it missed and the fault on its member", { tag: "@long" }, async ({ page }) => {
   await openReport(page, STALE_READS);
   await page.locator("#costs tr", { hasText: "follower, eventual" }).getByRole("button").click();
 
@@ -172,7 +172,7 @@ test("the stalest follower read names the write that it missed and the fault on 
   await expect.poll(async () => parseFloat(await page.locator("#window").innerText())).toBeLessThan(2);
 });
 
-test("a second read replaces the explanation of the first", async ({ page }) => {
+test("a second read replaces the explanation of the first", { tag: "@long" }, async ({ page }) => {
   await openReport(page, STALE_READS);
 
   await page.locator("#matrix .excused").getByRole("button").first().click();
@@ -183,7 +183,7 @@ test("a second read replaces the explanation of the first", async ({ page }) => 
   await expect(page.locator("#case")).not.toContainText("lease");
 });
 
-test("selecting a stale read in the timeline replaces the explanation of another", async ({ page }) => {
+test("selecting a stale read in the timeline replaces the explanation of another", { tag: "@long" }, async ({ page }) => {
   await openReport(page, STALE_READS);
   await page.locator("#stale-charts .chart", { hasText: "lease" }).getByRole("button").click();
   await expect(page.locator("#case")).toContainText("The read #4 missed");
@@ -195,13 +195,13 @@ test("selecting a stale read in the timeline replaces the explanation of another
   await expect(page.locator("#case")).toContainText("The read #9 missed");
 });
 
-test("a read that is stale just after its member's partition names that partition", async ({ page }) => {
+test("a read that is stale just after its member's partition names that partition", { tag: "@long" }, async ({ page }) => {
   await openReport(page, AFTER_PARTITION);
   await page.locator("#stale-charts .chart", { hasText: "eventual" }).getByRole("button").click();
   await expect(page.locator("#case .faults")).toHaveText(/^On member 2, which answered: partition .* to 5.000 s.$/);
 });
 
-test("a stale read has one explanation, wherever it is opened", async ({ page }) => {
+test("a stale read has one explanation, wherever it is opened", { tag: "@long" }, async ({ page }) => {
   const explanations = page.locator("#case .panel > :not(:first-child, .quiet)");
   await openReport(page, AFTER_PARTITION.replace('"eventual"', '"linearizable"'), 1);
 
@@ -214,7 +214,7 @@ test("a stale read has one explanation, wherever it is opened", async ({ page })
   await expect(page.locator("#verdict")).toContainText(fromChart[0]);
 });
 
-test("a staleness that the two operations' times do not give comes with its reason", async ({ page }) => {
+test("a staleness that the two operations' times do not give comes with its reason", { tag: "@long" }, async ({ page }) => {
   await openReport(page, AFTER_PARTITION);
   await page.locator("#stale-charts .chart", { hasText: "eventual" }).getByRole("button").click();
 
@@ -223,7 +223,7 @@ test("a staleness that the two operations' times do not give comes with its reas
   await expect(page.locator("#case")).toContainText("counts from 7.001 s, when the answer to another request");
 });
 
-test("the table of levels says how many of its reads the charts count as stale", async ({ page }) => {
+test("the table of levels says how many of its reads the charts count as stale", { tag: "@long" }, async ({ page }) => {
   await openReport(page, AFTER_PARTITION);
   await expect(page.locator("#costs tr", { hasText: "leader-local" })).toContainText("none seen");
 
@@ -243,30 +243,30 @@ test("a guarantee that was not checked is nowhere called kept", async ({ page })
   await expect(page.locator("#checked tr", { hasText: "Fencing tokens increase." })).toContainText("kept");
 });
 
-test("transactions that were not checked meet no standard", async ({ page }) => {
+test("transactions that were not checked meet no standard", { tag: "@long" }, async ({ page }) => {
   await openReport(page, NOT_CIRCULAR);
   await expect(page.locator("#not-checked")).toContainText("transactions");
   await expect(page.locator("#verdict")).not.toContainText("they meet");
 });
 
-test("a violated guarantee counts as checked", async ({ page }) => {
+test("a violated guarantee counts as checked", { tag: "@long" }, async ({ page }) => {
   await openReport(page, CIRCULAR, 1);
   await expect(page.locator("#verdict")).not.toContainText("0 of 4");
   await expect(page.locator("#not-checked")).not.toContainText("transactions");
   await expect(page.locator("#checked tr", { hasText: "Transactions are" })).toContainText("violated");
 });
 
-test("the explanation of a cycle says what its numbers are", async ({ page }) => {
+test("the explanation of a cycle says what its numbers are", { tag: "@long" }, async ({ page }) => {
   await openReport(page, CIRCULAR, 1);
   await expect(page.locator("#verdict")).toContainText("operation 1 observed what operation 0 appended to list 1");
 });
 
-test("the report accounts for every member that a fault names", async ({ page }) => {
+test("the report accounts for every member that a fault names", { tag: "@long" }, async ({ page }) => {
   await openReport(page, STALE_READS);
   await expect(page.locator("#verdict")).toContainText("The run began with 3 voters. It added member 4 ");
 });
 
-test("a cycle shows the steps of each transaction", async ({ page }) => {
+test("a cycle shows the steps of each transaction", { tag: "@long" }, async ({ page }) => {
   await openReport(page, WRITE_SKEW, 1);
   await page.getByRole("button", { name: "Violation →" }).click();
 

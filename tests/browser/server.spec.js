@@ -9,7 +9,7 @@ test("a URL without the token shows only how to get one", async ({ page, start, 
   await expect(page.getByRole("link")).toHaveCount(0);
 });
 
-test("Ctrl-C ends the program while a page watches, and the page says so", async ({ page, start, cluster }) => {
+test("Ctrl-C ends the program while a page watches, and the page says so", { tag: "@long" }, async ({ page, start, cluster }) => {
   const program = start("console", ...cluster.options);
   await page.goto(`${await program.url()}#watch`);
   await expect(page.getByText("● live")).toBeVisible();
