@@ -1,15 +1,18 @@
 #!/bin/sh
 # Checks and tests the Python package. `make deps` installs what this needs.
-#   scripts/test/python.sh check                 runs ruff and mypy
-#   scripts/test/python.sh test [ARGS…]          tests a wheel of the slow tests' build; ARGS go to pytest
+#   scripts/test/python.sh check          runs ruff and mypy
+#   scripts/test/python.sh ci [ARGS…]     runs the tests without the mark `long`
+#   scripts/test/python.sh long [ARGS…]   runs the tests with that mark
+#   scripts/test/python.sh all [ARGS…]    runs both; ARGS go to pytest, as in -k fork
 # Variables:
+#   QUORATE_WHEEL   the package to test [default: a wheel of the slow tests' build]
 #   TOOLS           the virtual environment with pytest, ruff and mypy [default: target/tools]
 #   REQUIRE_PYTHON  if set, a missing tool is an error instead of a skip
 set -eu
 cd "$(dirname "$0")/../.."
 . scripts/lib.sh
 
-python=${TOOLS:-target/tools}/bin/python3
+python=$TOOLS/bin/python3
 work=$PWD/target/python
 package=crates/python
 export PYTHONPYCACHEPREFIX="$work/cache" PIP_DISABLE_PIP_VERSION_CHECK=1
@@ -23,6 +26,18 @@ need_tools() {
     exit 0
 }
 
+# run_tests MARKS [ARGS…]
+run_tests() {
+    need_tools tests
+    wheel=${QUORATE_WHEEL:-$("$python" $package/backend/quorate_build.py "$work" checked)}
+    wheel=$(realpath "$wheel")
+    rm -rf "$work/site"
+    "$python" -m pip install --quiet --no-index --target "$work/site" "$wheel"
+
+    add_jitter
+    QUORATE_TEST_WHEEL=$wheel PYTHONPATH=$work/site "$python" -m pytest -q -p no:cacheprovider $package/tests -m "$@"
+}
+
 case "${1:-}" in
     check)
         need_tools checks
@@ -32,17 +47,11 @@ case "${1:-}" in
         "$python" -m mypy --config-file $package/pyproject.toml --cache-dir "$work/mypy" \
             $package/quorate $package/backend $package/tests/typed_usage.py "$@"
         ;;
-    test)
-        shift
-        need_tools tests
-        wheel=$("$python" $package/backend/quorate_build.py "$work" checked)
-        rm -rf "$work/site"
-        "$python" -m pip install --quiet --no-index --target "$work/site" "$wheel"
-        add_jitter
-        QUORATE_TEST_WHEEL=$wheel PYTHONPATH=$work/site "$python" -m pytest -q -p no:cacheprovider $package/tests "$@"
-        ;;
+    ci) shift && run_tests 'not long' "$@" ;;
+    long) shift && run_tests long "$@" ;;
+    all) shift && run_tests '' "$@" ;;
     *)
-        echo "usage: $0 check | test [ARGS…]" >&2
+        echo "usage: $0 check | ci [ARGS…] | long [ARGS…] | all [ARGS…]" >&2
         exit 2
         ;;
 esac

@@ -54,7 +54,14 @@ def app(request, respond):
 """
 
 
-@pytest.mark.parametrize("options", ["--preload -w2", "-k gevent", "--preload -k gevent"])
+@pytest.mark.parametrize(
+    "options",
+    [
+        "--preload -k gevent",
+        pytest.param("--preload -w2", marks=pytest.mark.long),
+        pytest.param("-k gevent", marks=pytest.mark.long),
+    ],
+)
 def test_gunicorn_serves_two_requests_that_wait_for_one_lock(cluster, client, tmp_path, options):
     (tmp_path / "shop.py").write_text(WSGI)
     env = cluster.env | {"HOME": str(tmp_path)}
@@ -100,6 +107,7 @@ def test_waiting_greenlets_share_their_descriptors(cluster, python):
     assert output == "199\n", errors
 
 
+@pytest.mark.long
 def test_a_greenlet_is_woken_after_the_first_waiter_has_left(cluster, python):
     pytest.importorskip("gevent", reason="needs gevent")
     output, errors = python(WITHOUT_PATCHES, cluster.env).communicate()
@@ -118,12 +126,14 @@ celery.signals.worker_ready.connect(lambda **_: job.delay(), weak=False)
 """
 
 
+@pytest.mark.long
 def test_a_celery_worker_uses_the_modules_client(cluster, client, tmp_path):
     (tmp_path / "jobs.py").write_text(TASKS)
     with running("celery -A jobs worker -c1", cluster.env, tmp_path):
         until(lambda: client.get("result").text == "done")
 
 
+@pytest.mark.long
 def test_the_fastapi_example_recovers_from_a_full_outage(quorate_cluster):
     store = quorate_cluster.connect(timeout=30)
     with running("uvicorn --fd {} service:app", quorate_cluster.env, ROOT / "examples") as get:

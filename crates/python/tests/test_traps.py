@@ -92,7 +92,7 @@ def application(_, respond):
 """
 
 
-@pytest.mark.parametrize("is_lazy", [True, False])
+@pytest.mark.parametrize("is_lazy", [True, pytest.param(False, marks=pytest.mark.long)])
 def test_a_worker_of_uwsgi_cleans_up_at_exit(
     python: Any, cluster: Cluster, client: quorate.Client, tmp_path: Path, is_lazy: bool
 ) -> None:

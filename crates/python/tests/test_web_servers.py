@@ -113,6 +113,7 @@ def read_history(data_dir, settings):
     raise AssertionError("the watch has ended")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", SERVERS.values(), ids=SERVERS)
 def test_three_replicas_of_three_workers_outlast_reloads_and_kills(command, tmp_path, addresses):
     peers = addresses[:3]
@@ -162,7 +163,14 @@ def visits():
 """
 
 
-@pytest.mark.parametrize("options", ["", "--preload", "--preload -k gevent"])
+@pytest.mark.parametrize(
+    "options",
+    [
+        "--preload",
+        pytest.param("", marks=pytest.mark.long),
+        pytest.param("--preload -k gevent", marks=pytest.mark.long),
+    ],
+)
 def test_gunicorn_recycles_the_workers_of_a_flask_service(tmp_path, options):
     pytest.importorskip("flask", reason="needs flask")
     (tmp_path / "shop.py").write_text(FLASK.format("visits"))
@@ -172,6 +180,7 @@ def test_gunicorn_recycles_the_workers_of_a_flask_service(tmp_path, options):
         assert [shop.request("POST", "/visits")[1] for _ in range(10)] == [f"{n} visits" for n in range(1, 11)]
 
 
+@pytest.mark.long
 def test_flask_reloads_its_code_in_debug_mode(tmp_path, addresses):
     (tmp_path / "shop.py").write_text(FLASK.format("old"))
     host, port = addresses.pop().split(":")
@@ -193,6 +202,7 @@ def test_flask_reloads_its_code_in_debug_mode(tmp_path, addresses):
         until(reloads)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_ends_a_server_whose_replica_waits_for_its_peers(tmp_path, addresses, ending):
     env = {"PEER": addresses[0], "PEERS": ",".join(addresses[:3])}
