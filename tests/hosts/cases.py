@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Literal
 
 import proxies
 import rollout
@@ -17,6 +18,8 @@ from rig import within
 @dataclass
 class Case:
     run: Callable
+    # The tiers have the kinds of fault that no other test has. A case without a tier runs only in `make hosts`.
+    tier: Literal["ci", "long"] | None = None
     size: int = 3
     # Whether the job must keep its lock.
     keeps_lock: bool = True
@@ -174,63 +177,44 @@ CASES = {
     "leader-dropped-65s": lasting(65, lambda net: net.isolate(1)),
     "all-dropped-65s": lasting(65, lambda net: net.drop(""), **OUTAGE),
     "clients-dropped-65s": lasting(65, lambda net: net.isolate(CLIENTS), **OUTAGE),
-    "clients-dropped-16s": lasting(16, lambda net: net.isolate(CLIENTS), **OUTAGE),
+    "clients-dropped-16s": lasting(16, lambda net: net.isolate(CLIENTS), tier="long", **OUTAGE),
     "leader-dropped-5s": lasting(5, lambda net: net.isolate(1)),
     "all-dropped-5s": lasting(5, lambda net: net.drop(""), stays_up=False),
-    "clients-dropped-5s": lasting(5, lambda net: net.isolate(CLIENTS), stays_up=False),
+    "clients-dropped-5s": lasting(5, lambda net: net.isolate(CLIENTS), stays_up=False, tier="ci"),
     "leader-loses-power": Case(power_cut(1)),
     "two-of-five-lose-power": Case(power_cut(1, 2), size=5),
     "five-split": lasting(12, lambda net: net.sever([1, 2], [3, 4, 5]), size=5),
     "new-address": Case(move({1: 11})),
-    "swapped-addresses": Case(move({2: 3, 3: 2}), **OUTAGE),
+    "swapped-addresses": Case(move({2: 3, 3: 2}), tier="ci", **OUTAGE),
     "two-new-addresses": Case(move({2: 12, 3: 13}), **OUTAGE),
-    "two-new-addresses-with-tls": Case(move({1: 11, 2: 12}), tls=True, suits_etcd=False, **OUTAGE),
-    "all-addresses-changed": Case(reconfigure_all, suits_etcd=False, **OUTAGE),
+    "two-new-addresses-with-tls": Case(move({1: 11, 2: 12}), tls=True, suits_etcd=False, tier="ci", **OUTAGE),
+    "all-addresses-changed": Case(reconfigure_all, suits_etcd=False, tier="long", **OUTAGE),
     "dns-down": Case(no_names),
-    "dns-slow": Case(slow_names),
+    "dns-slow": Case(slow_names, tier="ci"),
     "leader-loses-5%": lasting(12, lambda net: net.isolate(1, loss(5))),
     "leader-loses-20%": lasting(20, lambda net: net.isolate(1, loss(20)), **OUTAGE),
     "follower-loses-20%": lasting(20, lambda net: net.isolate(3, loss(20)), stays_up=False),
     "mtu-hole-on-one-link": Case(mtu_hole([3])),
     "mtu-hole-at-leader": Case(mtu_hole([2, 3, CLIENTS])),
-    "only-endpoint-loses-leader": lasting(12, lambda net: net.sever([1], [3]), endpoint=3),
+    "only-endpoint-loses-leader": lasting(12, lambda net: net.sever([1], [3]), endpoint=3, tier="long"),
     "leader-120ms-away": lasting(12, lambda net: net.delay(1, 60)),
     "leader-300ms-away": lasting(12, lambda net: net.delay(1, 150)),
     "region-lost": Case(lose_region),
-    "balancer": Case(put_through_balancer, balancer=3, suits_etcd=False),
-    "balancer-member-cut-off": lasting(12, lambda net: net.sever([3], [1, 2]), balancer=3),
+    "balancer": Case(put_through_balancer, balancer=3, suits_etcd=False, tier="long"),
+    "balancer-member-cut-off": lasting(12, lambda net: net.sever([3], [1, 2]), balancer=3, tier="ci"),
     "balancer-member-loses-power": Case(power_cut(3, seconds=12), balancer=3),
     "balancer-member-hangs": Case(proxies.hang(3), balancer=3),
-    "balancer-without-dns": Case(proxies.balancer_without_names, balancer=0),
-    "nginx-member-hangs": Case(proxies.behind_nginx(proxies.hanging, 3), suits_etcd=False),
-    "nginx-leader-cut-off": Case(proxies.behind_nginx(proxies.cut_off, 1), suits_etcd=False),
+    "balancer-without-dns": Case(proxies.balancer_without_names, balancer=0, tier="long"),
+    "nginx-member-hangs": Case(proxies.behind_nginx(proxies.hanging, 3), suits_etcd=False, tier="ci"),
+    "nginx-leader-cut-off": Case(proxies.behind_nginx(proxies.cut_off, 1), suits_etcd=False, tier="long"),
     "nginx-member-killed": Case(proxies.behind_nginx(proxies.killed, 3), suits_etcd=False),
     "nginx-without-quorum": Case(proxies.nginx_without_quorum, suits_etcd=False, **OUTAGE),
-    "rollout-corrected-image": Case(rollout.corrected_image, suits_etcd=False),
-    "rollout-faulty-image": Case(rollout.faulty_image, suits_etcd=False, **OUTAGE),
+    "rollout-corrected-image": Case(rollout.corrected_image, suits_etcd=False, tier="ci"),
+    "rollout-faulty-image": Case(rollout.faulty_image, suits_etcd=False, tier="long", **OUTAGE),
     "rollout-without-quorum": Case(rollout.no_quorum, suits_etcd=False, **OUTAGE),
-    "ipv6-only": Case(power_cut(1, seconds=1), ipv6=True),
-    "own-name-is-loopback": Case(warns("127.0.1.1 db9\n", [], "set listen_peer"), suits_etcd=False),
-    "listens-only-on-ipv4": Case(warns("::1 db9\n", ["--listen-peer=0.0.0.0:7501"], "only IPv6"), suits_etcd=False),
+    "ipv6-only": Case(power_cut(1, seconds=1), ipv6=True, tier="ci"),
+    "own-name-is-loopback": Case(warns("127.0.1.1 db9\n", [], "set listen_peer"), suits_etcd=False, tier="ci"),
+    "listens-only-on-ipv4": Case(
+        warns("::1 db9\n", ["--listen-peer=0.0.0.0:7501"], "only IPv6"), suits_etcd=False, tier="long"
+    ),
 }
-
-# These run in CI: one for each kind of fault that no other test has.
-SHORT = [
-    "rollout-faulty-image",
-    "rollout-corrected-image",
-    "balancer-without-dns",
-    "nginx-member-hangs",
-    "nginx-leader-cut-off",
-    "clients-dropped-16s",
-    "clients-dropped-5s",
-    "swapped-addresses",
-    "two-new-addresses-with-tls",
-    "all-addresses-changed",
-    "dns-slow",
-    "balancer",
-    "balancer-member-cut-off",
-    "only-endpoint-loses-leader",
-    "ipv6-only",
-    "own-name-is-loopback",
-    "listens-only-on-ipv4",
-]

@@ -16,7 +16,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "scripts"))
 
-from cases import CASES, SHORT
+from cases import CASES
 from cluster import Cluster
 from network import Network
 from onlookers import Onlookers
@@ -73,11 +73,11 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quorate", type=os.path.abspath, required=True, help="the program")
     parser.add_argument("--etcd", type=os.path.abspath, help="also run the cases with this etcd")
-    parser.add_argument("--short", action="store_true", help="run the selection for CI")
+    parser.add_argument("--tier", choices=["ci", "long"], help="run the cases of this tier, unless some are named")
     parser.add_argument("--jobs", type=int, default=4, help="how many cases run at once")
     parser.add_argument("cases", nargs="*", help=", ".join(CASES).replace("%", "%%"))
     options = parser.parse_args()
-    names = options.cases or (SHORT if options.short else list(CASES))
+    names = options.cases or [name for name, case in CASES.items() if options.tier in (None, case.tier)]
     if unknown := set(names) - set(CASES):
         parser.error(f"unknown cases: {', '.join(unknown)}")
     stores = {"Quorate": ""} | ({"etcd": options.etcd} if options.etcd else {})

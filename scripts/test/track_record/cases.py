@@ -13,6 +13,9 @@ class Case:
     finding: str = ""
     # For a planted bug: the options of a short run that has only what the bug needs.
     short: str = ""
+    # For a planted bug: the tier that has its short run. CI tries one bug in a client's writes, one in its locks, and
+    # one in a store's disk. A case without a tier runs only in `make track-record`.
+    tier: Literal["ci", "long"] | None = None
     options: str = ""
     # The release of etcd to build.
     release: str = ""
@@ -24,26 +27,31 @@ REPEATED = "applied-twice|aborted-read"
 NO_FAULTS = "--nemesis none --duration 5s"
 LOST_ANSWERS = "--nemesis lost-answer --duration 8s"
 BOTH_FAULTS = "--nemesis lost-answer,partition --duration 14s"
+SIX_HOLDERS = "--workload lock --holders 6 --nemesis none"
 
 PLANTED = [
-    Case("read-cache", "client", STALE, f"--workload register {NO_FAULTS}"),
-    Case("write-cache", "client", STALE, f"--workload register {NO_FAULTS}"),
-    Case("serializable-reads", "client", STALE, "--workload register --nemesis partition --duration 8s"),
-    Case("retry-write", "client", REPEATED, f"--workload set {LOST_ANSWERS}"),
-    Case("retry-cas", "client", REPEATED, f"--workload cas {LOST_ANSWERS}"),
-    Case("last-value-after-error", "client", STALE, f"--workload register {LOST_ANSWERS}"),
-    Case("serializable-after-error", "client", STALE, f"--workload register {BOTH_FAULTS}"),
-    Case("timeout-as-fail", "client", REPEATED, f"--workload set {LOST_ANSWERS}"),
-    Case("no-fencing", "client", "stale-token-write", "--workload lock --holders 6 --nemesis none --duration 6s"),
-    Case("check-then-write", "client", "stale-token-write", "--workload lock --holders 6 --nemesis none --duration 8s"),
-    Case("held-after-error", "client", "split-brain-lock", "--workload lock --nemesis cut-off --duration 9s"),
-    Case("other-store", "client", "ignores QUORATE_ENDPOINTS", f"--workload set {NO_FAULTS}"),
-    Case("serializable-store", "store", STALE, "--workload register --nemesis partition --duration 5s"),
-    Case("narrow-deletes", "store", "wrong-answer", "--workload txn --nemesis none --duration 8s"),
-    Case("lossy-watches", "store", "watch-gap", "--workload register,txn,watch --nemesis none --duration 8s"),
-    Case("silent-watches", "store", "watch-stalled", f"--workload register,watch {NO_FAULTS}"),
-    Case("immortal-leases", "store", "lease-late", "--workload lease --nemesis none --duration 10s"),
-    Case("no-fsync", "store", "lost-write", "--workload set --nemesis power-cut --duration 5s"),
+    Case("read-cache", "client", STALE, f"--workload register {NO_FAULTS}", tier="long"),
+    Case("write-cache", "client", STALE, f"--workload register {NO_FAULTS}", tier="long"),
+    Case("serializable-reads", "client", STALE, "--workload register --nemesis partition --duration 8s", tier="long"),
+    Case("retry-write", "client", REPEATED, f"--workload set {LOST_ANSWERS}", tier="ci"),
+    Case("retry-cas", "client", REPEATED, f"--workload cas {LOST_ANSWERS}", tier="long"),
+    Case("last-value-after-error", "client", STALE, f"--workload register {LOST_ANSWERS}", tier="long"),
+    Case("serializable-after-error", "client", STALE, f"--workload register {BOTH_FAULTS}", tier="long"),
+    Case("timeout-as-fail", "client", REPEATED, f"--workload set {LOST_ANSWERS}", tier="long"),
+    Case("no-fencing", "client", "stale-token-write", f"{SIX_HOLDERS} --duration 6s", tier="ci"),
+    Case("check-then-write", "client", "stale-token-write", f"{SIX_HOLDERS} --duration 8s", tier="long"),
+    Case(
+        "held-after-error", "client", "split-brain-lock", "--workload lock --nemesis cut-off --duration 9s", tier="long"
+    ),
+    Case("other-store", "client", "ignores QUORATE_ENDPOINTS", f"--workload set {NO_FAULTS}", tier="long"),
+    Case("serializable-store", "store", STALE, "--workload register --nemesis partition --duration 5s", tier="long"),
+    Case("narrow-deletes", "store", "wrong-answer", "--workload txn --nemesis none --duration 8s", tier="long"),
+    Case(
+        "lossy-watches", "store", "watch-gap", "--workload register,txn,watch --nemesis none --duration 8s", tier="long"
+    ),
+    Case("silent-watches", "store", "watch-stalled", f"--workload register,watch {NO_FAULTS}", tier="long"),
+    Case("immortal-leases", "store", "lease-late", "--workload lease --nemesis none --duration 10s", tier="long"),
+    Case("no-fsync", "store", "lost-write", "--workload set --nemesis power-cut --duration 5s", tier="ci"),
 ]
 
 CORRECT = [

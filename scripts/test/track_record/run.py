@@ -185,23 +185,29 @@ def main() -> None:
     parser.add_argument("--quorate", required=True, metavar="PROGRAM")
     parser.add_argument("--runs", type=int, help="runs of each case; default: as in cases.py")
     parser.add_argument("--first-seed", type=int, default=1, metavar="N")
-    parser.add_argument("--jobs", type=int, metavar="N", help="cases at a time; default: 1, or 2 with --short")
-    parser.add_argument("--short", action="store_true", help="find each planted bug once, with the etcd on the PATH")
+    parser.add_argument("--jobs", type=int, metavar="N", help="cases at a time; default: 1, or 2 with --tier")
+    parser.add_argument(
+        "--tier",
+        choices=["ci", "long"],
+        help="find each planted bug of this tier, or each named one, in a short run with the etcd on the PATH",
+    )
     parser.add_argument("--clients-on-etcd", action="store_true", help="test the clients on etcd instead of Quorate")
     args = parser.parse_args()
 
-    known = {case.name: case for case in (PLANTED if args.short else ALL)}
+    is_short = args.tier is not None
+    known = {case.name: case for case in (PLANTED if is_short else ALL)}
     if unknown := [name for name in args.cases if name not in known]:
         parser.error(f"unknown case {unknown[0]}: choose from {', '.join(known)}")
     OUT.mkdir(parents=True, exist_ok=True)
-    runner = Runner(args.quorate, args.short, args.clients_on_etcd)
-    cases = [known[name] for name in args.cases or known if runner.prepare(known[name])]
+    runner = Runner(args.quorate, is_short, args.clients_on_etcd)
+    chosen = args.cases or [name for name, case in known.items() if args.tier in (None, case.tier)]
+    cases = [known[name] for name in chosen if runner.prepare(known[name])]
 
     def run_case(case: Case) -> list[Result]:
-        usual = SHORT_ATTEMPTS if args.short else case.runs
+        usual = SHORT_ATTEMPTS if is_short else case.runs
         return runner.run_seeds(case, range(args.first_seed, args.first_seed + (args.runs or usual)))
 
-    with ThreadPoolExecutor(args.jobs or (2 if args.short else 1)) as pool:
+    with ThreadPoolExecutor(args.jobs or (2 if is_short else 1)) as pool:
         results = dict(zip(cases, pool.map(run_case, cases), strict=True))
     for case in cases:
         print(row(case, results[case]))
