@@ -9,18 +9,24 @@ use bytes::Bytes;
 use quorate_types::LeaseId;
 use tokio::sync::watch;
 
+use crate::turns::Turns;
+
 /// Beyond this number, the oldest lease is forgotten, and left to expire.
 const LEASES_MAX: usize = 1024;
 
 /// Leases that nothing relies on any more, each with the name of its lock.
 #[derive(Default)]
-pub struct Abandoned(watch::Sender<VecDeque<(Bytes, LeaseId)>>);
+pub struct Abandoned {
+    leases: watch::Sender<VecDeque<(Bytes, LeaseId)>>,
+    /// The waiters of a lock take turns to revoke its leases. Otherwise each lease would cost one call per waiter.
+    pub(crate) revokers: Turns,
+}
 
 impl Abandoned {
     pub(crate) fn add(&self, lock: &Bytes, lease: LeaseId) {
         self.forget(lease);
 
-        self.0.send_modify(|leases| {
+        self.leases.send_modify(|leases| {
             if leases.len() == LEASES_MAX {
                 leases.pop_front();
             }
@@ -29,17 +35,17 @@ impl Abandoned {
     }
 
     pub(crate) fn first_of(&self, lock: &Bytes) -> Option<LeaseId> {
-        self.0.borrow().iter().find(|(name, _)| name == lock).map(|(_, lease)| *lease)
+        self.leases.borrow().iter().find(|(name, _)| name == lock).map(|(_, lease)| *lease)
     }
 
     /// Waits until there is a lease of `lock`.
     pub(crate) async fn wait_for(&self, lock: &Bytes) {
-        let _ = self.0.subscribe().wait_for(|leases| leases.iter().any(|(name, _)| name == lock)).await;
+        let _ = self.leases.subscribe().wait_for(|leases| leases.iter().any(|(name, _)| name == lock)).await;
     }
 
     pub(crate) fn forget(&self, lease: LeaseId) {
         // Wakes nobody, because waiters look only for new leases.
-        self.0.send_if_modified(|leases| {
+        self.leases.send_if_modified(|leases| {
             leases.retain(|(_, other)| *other != lease);
             false
         });

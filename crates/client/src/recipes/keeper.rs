@@ -74,6 +74,10 @@ const INVESTIGATION_TIME_MAX: Duration = Duration::from_millis(250);
 /// [`revoke_abandoned`].
 const REVOKE_ATTEMPTS: u32 = 3;
 
+/// How long one waiter may take to revoke abandoned leases before another one starts too. Its caller may have stopped
+/// polling it.
+const REVOKER_TURN_MAX: Duration = Duration::from_secs(5);
+
 /// A lease that is kept alive, and revoked when it is dropped. [`KeptLease`](super::KeptLease) is its public type.
 pub(super) struct OwnedLease {
     shared: Arc<SharedLease>,
@@ -535,6 +539,10 @@ pub(super) async fn revoke_when_abandoned(api: &SharedBackend, lock: &Bytes) -> 
     let Some(abandoned) = api.abandoned_leases() else { pending().await };
     loop {
         abandoned.wait_for(lock).await;
+
+        // The turn includes the pause after a failure, so that the next waiter does not retry at once.
+        let turn = abandoned.revokers.join(lock.clone());
+        turn.wait(REVOKER_TURN_MAX).await;
         if revoke_abandoned(api, lock, None).await.is_err() {
             sleep(CHECK_INTERVAL_MAX).await;
         }
