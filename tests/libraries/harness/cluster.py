@@ -85,14 +85,14 @@ class Cluster(HostsCluster):
     def follower(self):
         return min(set(self.healthy()) - {self.leader()})
 
-    def calls(self):
-        """Returns the number of calls of Quorate's own API, summed over the healthy members."""
+    def calls(self, method=""):
+        """Returns the number of calls of Quorate's own API, or of one method, summed over the healthy members."""
         total = 0
         for member in self.healthy():
             status, text = self.request(member, 7601, "/metrics", timeout=PATIENCE)
             assert status == 200, f"member {member} has no metrics"
             lines = re.findall(r"^grpc_server_started_total\{.*quorate\.v1.*", text, re.MULTILINE)
-            total += sum(float(line.split()[-1]) for line in lines)
+            total += sum(float(line.split()[-1]) for line in lines if f'grpc_method="{method}' in line)
         return int(total)
 
     # Keys and locks

@@ -9,6 +9,8 @@ from network import Network as Hosts
 from .library import HOSTS
 
 ADDRESS_RECORD, SRV_RECORD = 1, 33
+# This is 10 Mbit/s.
+THROTTLED_BYTES_PER_SECOND = 1_250_000
 
 
 class Network(Hosts):
@@ -24,9 +26,10 @@ class Network(Hosts):
         self.sever(HOSTS.values(), self.names.values())
 
     def throttle(self, host, direction):
-        """Limits a host's `upload` or `download` to 10 Mbit/s."""
+        """Limits a host's `upload` or `download` to a slow link."""
         place, device = (host, "eth0") if direction == "upload" else (SWITCH, f"port{host}")
-        self.shell(place, f"tc qdisc add dev {device} root tbf rate 10mbit burst 32k latency 50ms")
+        rate = f"{8 * THROTTLED_BYTES_PER_SECOND}bit"
+        self.shell(place, f"tc qdisc add dev {device} root tbf rate {rate} burst 32k latency 50ms")
 
     def lose_responses(self, host, ports):
         """Drops all packets to these local ports of a host. New connections work."""

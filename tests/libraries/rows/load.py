@@ -1,10 +1,13 @@
 """A client has much to do, or the cluster can do little. These rows judge by counts of calls and bytes."""
 
+import os
 import time
 from collections import Counter
 from concurrent.futures import FIRST_COMPLETED, wait
 
 from harness.library import Call, expect_success, outcomes
+from harness.network import THROTTLED_BYTES_PER_SECOND
+from harness.stalls import Stalls
 from harness.table import row
 from harness.waiting import eventually
 from network import background
@@ -41,6 +44,29 @@ def outage(cluster, library, role):
     assert max(rates) < 20, f"the client has made {rates} calls a second"
 
 
+@row(apart=True, long=True)
+def abandoned_waiter(cluster, library):
+    """One of 100 waiters gives up in an outage. The calls that remove its entry do not grow with the other waiters."""
+    client = library.connect()
+    cluster.enqueue("busy")
+    waiters = [client.begin_lock("busy", HOUR) for _ in range(99)]
+    eventually(lambda: cluster.count("busy/") == 1 + len(waiters), "the waiters are in the queue")
+    impatient = client.begin_lock("busy", HOUR, timeout=10)
+    eventually(lambda: cluster.count("busy/") == 2 + len(waiters), "the impatient waiter is in the queue")
+
+    cluster.network.isolate(library.host)
+    assert impatient.failure(), "a waiter has got the lock of a rival"
+    # This outlasts the default timeout of the first revocation.
+    time.sleep(8)
+
+    cluster.network.heal()
+    eventually(lambda: cluster.count("busy/") == 1 + len(waiters), "the abandoned entry is gone")
+    # Nothing shows when the client has made its last attempt.
+    time.sleep(5)
+    assert 0 < cluster.calls("Revoke") < 20, f"the client has revoked one lease with {cluster.calls('Revoke')} calls"
+    expect_only(waiters, "pending")
+
+
 @row(size=3, apart=True, long=True)
 def starved_members(cluster, library):
     """500 callers contend for a lock on members with a quarter of a core. The lock keeps changing hands."""
@@ -73,9 +99,11 @@ def transfer(cluster, library, client, direction, begin_large, small):
     large = begin_large()
     eventually(lambda: client.traffic(direction) > start + MEGABYTE, "the transfer has begun")
 
+    # The link keeps running while a process waits for a core. Those bytes were not ahead of the small call.
+    stalls = Stalls([os.getpid(), client.process.pid, *cluster.pids()])
     before = client.traffic(direction)
     client.do(small, key="small")
-    passed = client.traffic(direction) - before
+    passed = client.traffic(direction) - before - round(stalls.seconds() * THROTTLED_BYTES_PER_SECOND)
 
     expect_success(large, 120)
     client.expect_held(lock)
