@@ -56,7 +56,7 @@ func TestWhatElectDoesAfterTheFirstTerm(t *testing.T) {
 				}
 				equal(t, tokens[1] > tokens[0], true)
 				return nil
-			})
+			}, lasting)
 
 			equal(t, err, row.want)
 			equal(t, len(tokens), row.terms)
@@ -72,11 +72,11 @@ func TestAtAShutdownElectResignsAfterTheWorkAndTheCommandTakesOver(t *testing.T)
 	var successor func() ([]byte, error)
 
 	err := client.Elect(shutdown, name, "go", func(work context.Context, l *Leadership) error {
-		successor = inBackground(shared.Command("elect", name, "shell", "--", "echo", "elected").Output)
+		successor = inBackground(shared.Command("elect", "--ttl=1h", name, "shell", "--", "echo", "elected").Output)
 		waitForQueue(t, client, name, 2)
 
 		// A candidate that only waits leaves the queue.
-		standby := inBackground(func() (bool, error) { return false, client.Elect(shutdown, name, "standby", nil) })
+		standby := inBackground(func() (bool, error) { return false, client.Elect(shutdown, name, "standby", nil, lasting) })
 		waitForQueue(t, client, name, 3)
 		shutDown()
 		is(t, errorOf(standby()), context.Canceled)
@@ -84,7 +84,7 @@ func TestAtAShutdownElectResignsAfterTheWorkAndTheCommandTakesOver(t *testing.T)
 		<-work.Done()
 		equal(t, must(client.Leader(ctx, name)), Leader{Value: "go", Token: l.Token()})
 		return nil
-	})
+	}, lasting)
 
 	is(t, err, context.Canceled)
 	equal(t, string(must(successor())), "elected\n")

@@ -61,9 +61,9 @@ func TestTryLockInEveryPairOfModes(t *testing.T) {
 	ctx, client, prefix := begin(t)
 	for held, heldOptions := range modeOptions {
 		name := prefix + string(held)
-		must(client.TryLock(ctx, name, heldOptions...))
+		must(client.TryLock(ctx, name, append(heldOptions, lasting)...))
 		for asked, options := range modeOptions {
-			second, err := client.TryLock(ctx, name, options...)
+			second, err := client.TryLock(ctx, name, append(options, lasting)...)
 			if pair := string(held) + string(asked); pair == "ss" || pair == "12" || pair == "22" {
 				is(t, must(second, err).Unlock(ctx), nil)
 			} else {
@@ -102,7 +102,7 @@ func TestASemaphoreNeverHasMoreHoldersThanPermits(t *testing.T) {
 
 func TestAWaiterGetsThePermitOfAnyHolder(t *testing.T) {
 	ctx, client, name := begin(t)
-	lock := func() (*Lock, error) { return client.Lock(ctx, name, WithPermits(2)) }
+	lock := func() (*Lock, error) { return client.Lock(ctx, name, WithPermits(2), lasting) }
 	oldest, newest := must(lock()), must(lock())
 
 	// The oldest holder stays, while the other permit passes down the queue.
@@ -149,24 +149,24 @@ func TestModesAreSharedWithTheCommandLine(t *testing.T) {
 	for flag, option := range map[string]LockOption{"--shared": WithShared(), "--permits=2": WithPermits(2)} {
 		t.Run(flag, func(t *testing.T) {
 			ctx, client, name := begin(t)
-			first := must(client.Lock(ctx, name, option))
+			first := must(client.Lock(ctx, name, option, lasting))
 
 			// The command holds the lock beside the first holder, until its input is closed.
-			command := shared.Command("lock", flag, name, "--", "sh", "-c", "echo; cat")
+			command := shared.Command("lock", flag, "--ttl=1h", name, "--", "sh", "-c", "echo; cat")
 			input, output := must(command.StdinPipe()), must(command.StdoutPipe())
 			must(0, command.Start())
 			defer command.Wait()
 			defer input.Close()
 			must(output.Read(make([]byte, 1)))
 
-			third, err := client.TryLock(ctx, name, option)
+			third, err := client.TryLock(ctx, name, option, lasting)
 			equal(t, errors.Is(err, ErrLocked), strings.Contains(flag, "permits"))
 			if err == nil {
 				is(t, third.Unlock(ctx), nil)
 			}
 
 			is(t, first.Unlock(ctx), nil)
-			is(t, must(client.Lock(ctx, name, option)).Unlock(ctx), nil)
+			is(t, must(client.Lock(ctx, name, option, lasting)).Unlock(ctx), nil)
 			is(t, errorOf(client.TryLock(ctx, name)), ErrLocked)
 			input.Close()
 			must(client.Lock(ctx, name))

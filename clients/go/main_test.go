@@ -17,12 +17,20 @@ import (
 // patience is the limit for anything that must happen, on a busy machine too.
 const patience = time.Minute
 
+// testTime is the limit for all the calls of a test together.
+const testTime = 3 * patience
+
+// lasting is for the locks whose TTL is not the subject of a test. A busy machine can stall for longer than the default,
+// and an entry that expires could hide a missing release.
+var lasting = WithLockTTL(time.Hour)
+
 // shared serves the examples, and the tests that break no member.
 var shared *testcluster.Cluster
 
 func TestMain(m *testing.M) {
+	// No test needs an election here, so the members may take long to suspect each other.
 	var err error
-	if shared, err = testcluster.Start(); err != nil {
+	if shared, err = testcluster.Start("QUORATE_ELECTION_TIMEOUT_MAX=3s"); err != nil {
 		log.Fatal(err)
 	}
 	defer shared.Stop()
@@ -39,7 +47,7 @@ var prefixes atomic.Int64
 // begin makes a test parallel. It returns the test's context, a client of the shared cluster, and an unused key.
 func begin(t *testing.T) (context.Context, *Client, string) {
 	t.Parallel()
-	return within(t, patience), connect(t, shared.Endpoints...), fmt.Sprintf("%s-%d.", t.Name(), prefixes.Add(1))
+	return within(t, testTime), connect(t, shared.Endpoints...), fmt.Sprintf("%s-%d.", t.Name(), prefixes.Add(1))
 }
 
 func within(t *testing.T, limit time.Duration) context.Context {
@@ -92,7 +100,11 @@ func preferred(t *testing.T, client *Client) (leader int) {
 }
 
 func startCluster(t *testing.T, settings ...string) *testcluster.Cluster {
-	cluster := must(testcluster.Start(settings...))
+	t.Helper()
+	cluster, err := testcluster.Start(settings...)
+	if err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(func() { cluster.Stop() })
 	return cluster
 }
@@ -188,7 +200,8 @@ func waitForKey(t *testing.T, client *Client, key, want string) {
 	})
 }
 
-// expire leaves a lease as a process finds it after a long pause, before any timer has fired.
+// expire leaves a lease as a process finds it after a long pause, before any timer has fired. The lease needs a long TTL,
+// because a renewal would undo this.
 func expire(l *lease) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()

@@ -99,12 +99,12 @@ func TestChangesReportsAnOutageThatBeganAndEndedInsideTheLoopBody(t *testing.T) 
 // A member that is cut off stays reachable, so only the missing confirmations show that it is blind.
 func TestMirrorsWatchesAndObserversReportAnOutageAndSurviveCompaction(t *testing.T) {
 	t.Parallel()
-	ctx, cluster := within(t, 2*patience), startCluster(t)
+	cluster, ctx := startCluster(t), within(t, testTime)
 	direct := connect(t, cluster.Endpoints[1:]...)
 	client, proxies := connectByProxies(t, cluster.Endpoints[0])
 
 	start := must(direct.Put(ctx, "flags/old", "1")).Revision
-	a := must(direct.Campaign(ctx, "election", "a", WithLockTTL(time.Hour)))
+	a := must(direct.Campaign(ctx, "election", "a", lasting))
 
 	mirror := must(client.Mirror(ctx, "flags/"))
 	snapshots := pull(t, mirror.Changes(ctx))
@@ -117,7 +117,7 @@ func TestMirrorsWatchesAndObserversReportAnOutageAndSurviveCompaction(t *testing
 
 	run(t, cluster, "cluster", "isolate", "1")
 	is(t, a.Resign(ctx), nil)
-	must(direct.Campaign(ctx, "election", "b", WithLockTTL(time.Hour)))
+	must(direct.Campaign(ctx, "election", "b", lasting))
 
 	equal(t, must(changes()).OutOfContact, true)
 	equal(t, must(nextLeader()), Leader{OutOfContact: true})

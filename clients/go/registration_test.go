@@ -32,7 +32,7 @@ func TestTheKeysOfALeaseEndWithIt(t *testing.T) {
 func TestALeaseReportsEachKindOfLoss(t *testing.T) {
 	ctx, direct, key := begin(t)
 
-	paused := must(direct.Lease(ctx, time.Minute))
+	paused := must(direct.Lease(ctx, time.Hour))
 	expire(paused.lease)
 	is(t, context.Cause(paused.Context()), ErrLeaseLost)
 	is(t, paused.Revoke(ctx), ErrLeaseLost)

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 )
 
 // pull returns a function that waits for the next element of a watch or an observation.
@@ -62,7 +61,7 @@ func TestALargeRevisionArrivesWholeAndOnce(t *testing.T) {
 
 func TestClientsLeaveAMemberThatIsCutOffAndAWatchReportsCompaction(t *testing.T) {
 	t.Parallel()
-	ctx, cluster := within(t, patience), startCluster(t)
+	cluster, ctx := startCluster(t), within(t, testTime)
 	client := connect(t, cluster.Endpoints...)
 
 	first := must(client.Put(ctx, "key", "1")).Revision
@@ -94,8 +93,14 @@ func TestClientsLeaveAMemberThatIsCutOffAndAWatchReportsCompaction(t *testing.T)
 	run(t, cluster, "cluster", "heal")
 	run(t, cluster, "compact", fmt.Sprint(last))
 	is(t, errorOf(client.Get(ctx, "key", WithRevision(first))), ErrCompacted)
-	eventually(t, "a watch of the past fails", func() bool { return client.waitForChange(ctx, "key", first-1) != nil })
-	is(t, client.waitForChange(ctx, "key", first-1), ErrCompacted)
+
+	// Each watch can reach another member, and the one that was cut off may still have the history.
+	var err error
+	eventually(t, "a watch of the past fails", func() bool {
+		err = client.waitForChange(ctx, "key", first-1)
+		return err != nil
+	})
+	is(t, err, ErrCompacted)
 }
 
 func isWatched(client *Client, key string) bool {
@@ -160,14 +165,14 @@ func TestAWatchThatIsNotReadDelaysNoOtherAndMissesNothing(t *testing.T) {
 func TestWatchesAndWaitersNeedNoStreamsOfTheirOwn(t *testing.T) {
 	t.Parallel()
 	const count = 10
-	ctx, cluster := within(t, patience), startCluster(t, fmt.Sprint("QUORATE_WATCHES_MAX=", 8*count))
+	cluster, ctx := startCluster(t, fmt.Sprint("QUORATE_WATCHES_MAX=", 8*count)), within(t, testTime)
 	client := connect(t, cluster.Endpoints[0])
 
-	lock := must(client.Lock(ctx, "lock", WithLockTTL(time.Hour)))
+	lock := must(client.Lock(ctx, "lock", lasting))
 	heard := make(chan error, 9*count)
 	watch := func() { heard <- client.waitForChange(ctx, "key", lock.Token()) }
 	for range count {
-		go client.Lock(ctx, "lock", WithLockTTL(time.Hour))
+		go client.Lock(ctx, "lock", lasting)
 		go watch()
 	}
 	waitForQueue(t, client, "lock", count+1)

@@ -71,6 +71,11 @@ func (c *Cluster) Stop() error {
 
 // Command returns a quorate command for this cluster, such as "cluster", "pause", "leader".
 func (c *Cluster) Command(arguments ...string) *exec.Cmd {
+	// The default timeout is too short for a busy machine. The commands for a local cluster have no such option.
+	if arguments[0] != "cluster" {
+		arguments = append([]string{"--timeout=1m"}, arguments...)
+	}
+
 	cmd := command(arguments...)
 	for name, value := range c.Env {
 		cmd.Env = append(cmd.Env, name+"="+value)
