@@ -21,7 +21,7 @@ func TestGoroutinesThatShareAClientExcludeEachOther(t *testing.T) {
 	for range 2 {
 		workers.Go(func() {
 			for range 10 {
-				lock := must(client.Lock(ctx, name))
+				lock := must(client.Lock(ctx, name, lasting))
 				if holders.Add(1) != 1 || lastToken.Swap(lock.Token()) >= lock.Token() {
 					t.Errorf("the holder of token %d overlaps another, or is out of order", lock.Token())
 				}
@@ -40,12 +40,12 @@ func TestGoroutinesThatShareAClientExcludeEachOther(t *testing.T) {
 
 func TestALockIsSharedWithTheCommandLine(t *testing.T) {
 	ctx, client, name := begin(t)
-	first := must(client.Lock(ctx, name))
+	first := must(client.Lock(ctx, name, lasting))
 
-	command := shared.Command("lock", name, "--", "sh", "-c", "echo $QUORATE_FENCING_TOKEN")
+	command := shared.Command("lock", "--ttl=1h", name, "--", "sh", "-c", "echo $QUORATE_FENCING_TOKEN")
 	second := inBackground(command.Output)
 	waitForQueue(t, client, name, 2)
-	third := inBackground(func() (*Lock, error) { return client.Lock(ctx, name) })
+	third := inBackground(func() (*Lock, error) { return client.Lock(ctx, name, lasting) })
 	waitForQueue(t, client, name, 3)
 
 	is(t, first.Unlock(ctx), nil)
@@ -57,7 +57,7 @@ func TestALockIsSharedWithTheCommandLine(t *testing.T) {
 
 func TestACallerThatGivesUpLeavesTheQueue(t *testing.T) {
 	ctx, client, name := begin(t)
-	lock := must(client.TryLock(ctx, name))
+	lock := must(client.TryLock(ctx, name, lasting))
 
 	is(t, errorOf(client.TryLock(ctx, name)), ErrLocked)
 	is(t, errorOf(client.Lock(within(t, 300*time.Millisecond), name)), context.DeadlineExceeded)
@@ -74,7 +74,7 @@ func TestACallerThatGivesUpLeavesTheQueue(t *testing.T) {
 func TestALockOutlivesTheContextOfItsWait(t *testing.T) {
 	ctx, client, name := begin(t)
 	waiting, cancel := context.WithCancel(ctx)
-	lock := must(client.Lock(waiting, name))
+	lock := must(client.Lock(waiting, name, lasting))
 
 	cancel()
 	is(t, lock.Context().Err(), nil)
@@ -90,7 +90,7 @@ func TestBadLocksAreRejected(t *testing.T) {
 	}
 
 	rejectsAll()
-	must(client.Lock(ctx, name))
+	must(client.Lock(ctx, name, lasting))
 	rejectsAll()
 }
 
@@ -101,7 +101,7 @@ func TestAHolderThatIsCutOffStopsBeforeTheNextBegins(t *testing.T) {
 	done := lock.Context().Done()
 
 	proxies[0].Silence()
-	next := must(direct.Lock(ctx, name))
+	next := must(direct.Lock(ctx, name, lasting))
 	is(t, context.Cause(lock.Context()), ErrLockLost)
 	<-done
 
@@ -141,37 +141,17 @@ func TestTheContextEndsWithoutBeingConsulted(t *testing.T) {
 	is(t, context.Cause(work), ErrLockLost)
 }
 
-func TestALeaseCountsFromWhenItsRenewalWasSent(t *testing.T) {
-	ctx, _, name := begin(t)
-	client, proxies := connectByProxies(t, shared.Endpoints[0])
-	l := must(client.Lock(ctx, name, WithLockTTL(time.Hour))).lease
-
-	proxies[0].HoldResponsesAfter(0)
-	renewed := inBackground(func() (bool, error) { return false, l.renew(ctx) })
-	eventually(t, "the renewal is late", func() bool { return client.members.all()[0].failedAt.Load() != 0 })
-	released := time.Now()
-	proxies[0].Heal()
-
-	must(renewed())
-	if latest := released.Add(time.Hour - l.margin()); !l.deadline.Before(latest) {
-		t.Errorf("the deadline is %v after the latest safe one", l.deadline.Sub(latest))
-	}
-}
-
 func TestTheContextReadsTheClock(t *testing.T) {
 	ctx, client, name := begin(t)
-	lock := must(client.Lock(ctx, name))
+	lock := must(client.Lock(ctx, name, lasting))
 
-	// This is what a process finds when it resumes, before any timer has fired.
-	lock.lease.mutex.Lock()
-	lock.lease.deadline = time.Now()
-	lock.lease.mutex.Unlock()
+	expire(lock.lease)
 	is(t, errorOf(client.Put(lock.Context(), name, "")), ErrLockLost, context.Canceled)
 }
 
 func TestAJoinedContextReadsTheClockAndEndsWithEitherParent(t *testing.T) {
 	ctx, client, name := begin(t)
-	lock := must(client.Lock(ctx, name))
+	lock := must(client.Lock(ctx, name, lasting))
 
 	shutdown, shutDown := context.WithCancel(ctx)
 	first, stop := lock.Join(shutdown)
@@ -186,9 +166,7 @@ func TestAJoinedContextReadsTheClockAndEndsWithEitherParent(t *testing.T) {
 	defer stop()
 	done := awaited.Done()
 
-	lock.lease.mutex.Lock()
-	lock.lease.deadline = time.Now()
-	lock.lease.mutex.Unlock()
+	expire(lock.lease)
 	is(t, context.Cause(consulted), ErrLockLost)
 	<-done
 	is(t, context.Cause(awaited), ErrLockLost)
@@ -203,7 +181,7 @@ func TestAHolderNoticesThatItsLockWasBroken(t *testing.T) {
 	} {
 		t.Run(how, func(t *testing.T) {
 			ctx, client, name := begin(t)
-			lock := must(client.Lock(ctx, name))
+			lock := must(client.Lock(ctx, name, lasting))
 
 			is(t, breakLock(ctx, client, lock), nil)
 			eventually(t, "the context ends", func() bool { return lock.Context().Err() != nil })
@@ -216,12 +194,19 @@ func TestAHolderNoticesThatItsLockWasBroken(t *testing.T) {
 func TestAnOverwrittenKeyIsReleasedAfterAnOutageThatOutlastsItsLease(t *testing.T) {
 	ctx, direct, name := begin(t)
 	client, proxies := connectByProxies(t, shared.Endpoints...)
-	lock := must(client.Lock(ctx, name, WithLockTTL(2*time.Second)))
+	lock := must(client.Lock(ctx, name, lasting))
 	must(direct.Put(ctx, lock.Guard().Key, ""))
 
 	for _, proxy := range proxies {
 		proxy.Silence()
 	}
+
+	// The TTL becomes short only now. If the key expired before the put, it would no longer be the holder's to release.
+	lock.lease.end(nil)
+	short := lock.entry
+	short.lease = client.keepLease(ctx, lock.lease.id, keptTTLMin, time.Now(), ErrLockLost)
+	lock = &Lock{&hold{entry: short}}
+	must(direct.revoke(ctx, lock.lease.id))
 	equal(t, lock.Unlock(ctx) != nil, true)
 
 	for _, proxy := range proxies {
@@ -233,7 +218,7 @@ func TestAnOverwrittenKeyIsReleasedAfterAnOutageThatOutlastsItsLease(t *testing.
 
 func TestUnlockReportsALossThatWasNotNoticedYet(t *testing.T) {
 	ctx, client, name := begin(t)
-	lock := must(client.Lock(ctx, name))
+	lock := must(client.Lock(ctx, name, lasting))
 
 	must(client.Delete(ctx, lock.Guard().Key))
 	is(t, lock.Unlock(ctx), ErrLockLost)
@@ -242,12 +227,12 @@ func TestUnlockReportsALossThatWasNotNoticedYet(t *testing.T) {
 func TestAReleaseDoesNotInterruptItself(t *testing.T) {
 	ctx, client, name := begin(t)
 
-	lock := must(client.Lock(ctx, name))
+	lock := must(client.Lock(ctx, name, lasting))
 	is(t, lock.Unlock(lock.Context()), nil)
 	equal(t, must(client.Count(ctx, name)).Count, 0)
 
 	// This is the context that Elect passes to its work.
-	leadership := must(client.Campaign(ctx, name, ""))
+	leadership := must(client.Campaign(ctx, name, "", lasting))
 	work, stop := leadership.Join(ctx)
 	defer stop()
 	is(t, leadership.Resign(work), nil)
@@ -259,7 +244,7 @@ func TestAReleaseDoesNotInterruptItself(t *testing.T) {
 
 	// The deadline of such a context still applies.
 	cutOff, proxies := connectByProxies(t, shared.Endpoints[0])
-	lock = must(cutOff.Lock(ctx, name, WithLockTTL(time.Hour)))
+	lock = must(cutOff.Lock(ctx, name, lasting))
 	proxies[0].Silence()
 	limited, cancel := context.WithTimeout(lock.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -270,8 +255,8 @@ func TestAWaiterKeepsItsPositionWhenItsConnectionsFail(t *testing.T) {
 	ctx, direct, name := begin(t)
 	client, proxies := connectByProxies(t, shared.Endpoints...)
 
-	first := must(direct.Lock(ctx, name))
-	second := inBackground(func() (*Lock, error) { return client.Lock(ctx, name, WithLockTTL(time.Hour)) })
+	first := must(direct.Lock(ctx, name, lasting))
+	second := inBackground(func() (*Lock, error) { return client.Lock(ctx, name, lasting) })
 	waitForQueue(t, direct, name, 2)
 	queued := must(direct.Get(ctx, name)).Revision
 
@@ -299,10 +284,10 @@ func TestAWaiterTellsEntriesFromOtherKeys(t *testing.T) {
 		data.Then = append(data.Then, OpPut(fmt.Sprint(name, "/data", n), ""))
 	}
 	must(client.Txn(ctx, data))
-	must(client.Lock(ctx, name+"/child"))
+	must(client.Lock(ctx, name+"/child", lasting))
 
 	is(t, errorOf(client.TryLock(ctx, name)), ErrLocked)
-	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name) })
+	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name, lasting) })
 	waitForQueue(t, client, name, nearestKeys+3)
 	eventually(t, "the waiter watches etcd's entry", func() bool { return isWatched(client, fmt.Sprintf("%s/%x", name, id)) })
 
@@ -313,8 +298,8 @@ func TestAWaiterTellsEntriesFromOtherKeys(t *testing.T) {
 
 func TestAWaiterRepairsItsOverwrittenEntry(t *testing.T) {
 	ctx, client, name := begin(t)
-	first := must(client.Campaign(ctx, name, "first"))
-	waiter := inBackground(func() (*Leadership, error) { return client.Campaign(ctx, name, "second") })
+	first := must(client.Campaign(ctx, name, "first", lasting))
+	waiter := inBackground(func() (*Leadership, error) { return client.Campaign(ctx, name, "second", lasting) })
 	waitForQueue(t, client, name, 2)
 
 	var queued KeyValue
@@ -332,20 +317,20 @@ func TestAWaiterRepairsItsOverwrittenEntry(t *testing.T) {
 
 func TestAWaiterWhoseEntryIsDeletedJoinsAgain(t *testing.T) {
 	ctx, client, name := begin(t)
-	must(client.Lock(ctx, name))
-	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name) })
+	must(client.Lock(ctx, name, lasting))
+	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name, lasting) })
 	waitForQueue(t, client, name, 2)
 
 	must(client.DeletePrefix(ctx, name+"/"))
 	must(client.Put(ctx, name, "", WithGuard(must(waiter()).Guard())))
 }
 
-// `scripts/bench/run.sh go-faults` repeats this, and compares the module with etcd's client.
 func TestALeaderOutlastsAMinority(t *testing.T) {
+	// The cases take turns, because a busy machine can be too slow to start ten members at once.
+	t.Parallel()
 	for _, fault := range []string{"pause", "isolate"} {
 		t.Run(fault, func(t *testing.T) {
-			t.Parallel()
-			ctx, cluster := within(t, patience), startCluster(t, "--nodes=5")
+			cluster, ctx := startCluster(t, "--nodes=5"), within(t, testTime)
 			client := connect(t, cluster.Endpoints...)
 			leader := must(client.Campaign(ctx, "election", ""))
 
@@ -372,11 +357,11 @@ func TestAnElectionIsObserved(t *testing.T) {
 	equal(t, must(next()), Leader{})
 	is(t, errorOf(client.Leader(ctx, name)), ErrNoLeader)
 
-	a := must(client.Campaign(ctx, name, "a"))
+	a := must(client.Campaign(ctx, name, "a", lasting))
 	equal(t, must(next()), Leader{Value: "a", Token: a.Token()})
 
 	// A candidate that only waits is no news.
-	candidate := inBackground(func() (*Leadership, error) { return client.Campaign(ctx, name, "b") })
+	candidate := inBackground(func() (*Leadership, error) { return client.Campaign(ctx, name, "b", lasting) })
 	waitForQueue(t, client, name, 2)
 	is(t, a.Proclaim(ctx, "a2"), nil)
 	equal(t, must(next()), Leader{Value: "a2", Token: a.Token()})

@@ -82,6 +82,7 @@ func TestLeasesShareAStreamButNotTheirErrors(t *testing.T) {
 		t.Errorf("the renewals took %d streams", streams)
 	}
 
+	eventually(t, "the missing lease has ended", func() bool { return leases[1].ctx.Err() != nil })
 	is(t, context.Cause(leases[1].ctx), ErrLockLost)
 	hasReason(t, leases[2].renew(within(t, patience)), "permission_denied")
 	equal(t, leases[2].check() < 55*time.Minute, true)
@@ -96,16 +97,48 @@ func TestInAnOutageOneLeaseAsksForAll(t *testing.T) {
 		}
 		return &pb.ErrorDetail{Reason: pb.Reason_NO_LEADER, Retryable: true}
 	}}
-	leases := keepAll(member.start(t), 200)
+	client := member.start(t)
 
-	eventually(t, "the renewals are retried", func() bool { return member.streams.Load() >= 6 })
-	if renewals := member.renewals.Load(); renewals > 200+member.streams.Load() {
-		t.Errorf("the member got %d renewals", renewals)
+	// Until the first response arrives, the client rightly sends whole batches.
+	client.keepLease(t.Context(), 1000, time.Hour, time.Now().Add(-30*time.Minute), ErrLockLost)
+	eventually(t, "the client knows of the outage", client.renewer.isFailing.Load)
+	leases := keepAll(client, 200)
+
+	eventually(t, "the renewals are due", func() bool { return len(client.renewer.pending()) > len(leases) })
+	later := member.streams.Load() + 5
+	eventually(t, "the renewals are retried", func() bool { return member.streams.Load() >= later })
+	if renewals, streams := member.renewals.Load(), member.streams.Load(); renewals > streams {
+		t.Errorf("the member got %d renewals on %d streams", renewals, streams)
 	}
 
 	isWell.Store(true)
 	for _, l := range leases {
 		eventually(t, "the lease is renewed", func() bool { return l.check() > 55*time.Minute })
+	}
+}
+
+func TestALeaseCountsFromWhenItsRenewalWasSent(t *testing.T) {
+	t.Parallel()
+	arrival := make(chan time.Time, 1)
+	member := leaseMember{refuse: func(stream int64, _ uint64) *pb.ErrorDetail {
+		// A repeated renewal would rightly move the deadline, so it gets no response.
+		if stream > 1 {
+			<-t.Context().Done()
+			return nil
+		}
+		arrival <- time.Now()
+		time.Sleep(100 * time.Millisecond)
+		return nil
+	}}
+
+	l := keepAll(member.start(t), 1)[0]
+	eventually(t, "the lease is renewed", func() bool { return l.check() > 55*time.Minute })
+	latest := (<-arrival).Add(time.Hour - l.margin())
+
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if l.deadline.After(latest) {
+		t.Errorf("the deadline is %v after the latest safe one", l.deadline.Sub(latest))
 	}
 }
 

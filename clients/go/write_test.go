@@ -7,8 +7,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"quorate.invalid/quorate/internal/pb"
 )
@@ -90,16 +94,30 @@ func TestAWriteWhoseResponseIsLostIsAppliedOnce(t *testing.T) {
 }
 
 func TestARejectionIsDefiniteOnceAllAttemptsHaveIt(t *testing.T) {
-	ctx, _, key := begin(t)
-	client, proxies := connectByProxies(t, shared.Endpoints...)
-	must(client.Put(ctx, key, ""))
+	t.Parallel()
+	invalid := must(status.New(codes.InvalidArgument, "").WithDetails(&pb.ErrorDetail{Reason: pb.Reason_INVALID})).Err()
 
-	late := preferred(t, client)
-	proxies[late].HoldResponsesAfter(0)
-	put := inBackground(func() (*PutResponse, error) { return client.Put(ctx, "", "") })
-	eventually(t, "the put is hedged", func() bool { return client.members.all()[late].failedAt.Load() != 0 })
-	proxies[late].Heal()
-	hasReason(t, errorOf(put()), "invalid")
+	// The first attempt gets its response after the hedge. Its member answers probes, so the client keeps waiting for it.
+	var attempts atomic.Int64
+	isHedged := make(chan struct{})
+	slow := troubledMember{respond: func(ctx context.Context) error {
+		if attempts.Add(1) > 1 {
+			close(isHedged)
+			return invalid
+		}
+		select {
+		case <-isHedged:
+		case <-ctx.Done():
+		}
+		time.Sleep(100 * time.Millisecond)
+		return invalid
+	}}
+	client := connect(t, slow.start(t), slow.start(t))
+
+	_, err := client.call(within(t, patience), plan{isWrite: true}, func(ctx context.Context, m *member) (*pb.LeaderResponse, error) {
+		return pb.NewElectionClient(m).Leader(ctx, &pb.LeaderRequest{})
+	})
+	hasReason(t, err, "invalid")
 }
 
 func TestAnOutcomeIsUnknownOnlyIfTheWriteWasSent(t *testing.T) {
@@ -145,7 +163,10 @@ func TestAnExpiredSessionIsReplacedUnlessTheWriteMayHaveBeenApplied(t *testing.T
 }
 
 func TestMoreWritesAtOnceThanASessionStores(t *testing.T) {
-	ctx, client, key := begin(t)
+	// On the shared cluster, this burst would delay the calls of all other tests.
+	t.Parallel()
+	client := connect(t, startCluster(t).Endpoints...)
+	ctx, key := within(t, testTime), "key"
 
 	var writers sync.WaitGroup
 	for range 1100 {
@@ -182,8 +203,11 @@ func TestATransactionThatIsTooLongFailsBeforeItsLeasesAreGranted(t *testing.T) {
 
 func TestKeysExpire(t *testing.T) {
 	ctx, client, key := begin(t)
-	must(client.Put(ctx, key+"1", "", WithTTL(time.Second)))
-	must(client.Txn(ctx, Txn{Then: []Op{OpPut(key+"2", ""), OpPut(key+"3", "")}}, WithTTL(time.Second)))
+
+	// A write starts over if a lease expires between its grant and the commit, so the TTL must outlast a few slow writes.
+	ttl := WithTTL(5 * time.Second)
+	must(client.Put(ctx, key+"1", "", ttl))
+	must(client.Txn(ctx, Txn{Then: []Op{OpPut(key+"2", ""), OpPut(key+"3", "")}}, ttl))
 
 	eventually(t, "the keys have expired", func() bool { return len(must(client.List(ctx, key)).KVs) == 0 })
 }
@@ -198,8 +222,12 @@ func TestTTLsLeaveNoLeaseBehind(t *testing.T) {
 	is(t, errorOf(client.Put(ctx, key, "4", WithTTL(ttl), WithGuard(Guard{Key: "gone/1", Token: 1}))), ErrLockLost)
 
 	eventually(t, "one lease is left", func() bool {
+		listed := must(client.call(ctx, plan{}, func(ctx context.Context, m *member) (*pb.LeaseListResponse, error) {
+			return pb.NewLeaseClient(m).List(ctx, &pb.LeaseListRequest{})
+		}))
+
 		count := 0
-		for _, lease := range must(pb.NewLeaseClient(client.members.all()[0]).List(ctx, &pb.LeaseListRequest{})).Leases {
+		for _, lease := range listed.Leases {
 			if milliseconds(lease.TtlMs) == ttl {
 				count++
 			}
