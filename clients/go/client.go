@@ -42,6 +42,7 @@ type Client struct {
 	goroutines sync.WaitGroup
 	cleanUps   sync.WaitGroup
 	closeOnce  sync.Once
+	closeWait  time.Duration // how long Close waits for the cluster
 }
 
 // New returns a client. It connects in the background, so it succeeds even while the cluster is down.
@@ -59,7 +60,7 @@ func New(config Config) (*Client, error) {
 	if config.lookUp == nil {
 		config.lookUp = lookUp
 	}
-	c := &Client{config: config, secret: secret, backoffs: newBackoffs()}
+	c := &Client{config: config, secret: secret, backoffs: newBackoffs(), closeWait: cleanUpWait}
 	c.updates.byKey = map[string]*turn{}
 	c.clusterID.Store(config.ClusterID)
 	c.closing, c.beginClosing = context.WithCancelCause(context.Background())
@@ -94,7 +95,7 @@ func (c *Client) Close() error {
 		c.beginClosing(ErrClosed)
 		c.mutex.Unlock()
 
-		timeUp := time.AfterFunc(cleanUpWait, func() { c.stop(ErrClosed) })
+		timeUp := time.AfterFunc(c.closeWait, func() { c.stop(ErrClosed) })
 		defer timeUp.Stop()
 
 		// The clean-ups need the session, so it is closed after them.

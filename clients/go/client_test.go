@@ -39,8 +39,9 @@ func TestCloseEndsEverythingAndLeavesNoGoroutine(t *testing.T) {
 	before := runtime.NumGoroutine()
 
 	client := connect(t, shared.Endpoints...)
-	lock := must(client.Lock(ctx, name, WithLockTTL(time.Hour)))
-	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name, WithLockTTL(20*time.Second)) })
+	client.closeWait = patience
+	lock := must(client.Lock(ctx, name, lasting))
+	waiter := inBackground(func() (*Lock, error) { return client.Lock(ctx, name, lasting) })
 	watcher := inBackground(func() (bool, error) { return false, client.waitForChange(ctx, "quiet", lock.Token()) })
 	waitForQueue(t, client, name, 2)
 
@@ -137,8 +138,7 @@ func TestTheClusterIDIsThatOfTheCommands(t *testing.T) {
 }
 
 func TestTLSAndLogins(t *testing.T) {
-	ctx := within(t, patience)
-	cluster := startCluster(t, "--tls", "QUORATE_TOKEN_TTL=2s")
+	cluster, ctx := startCluster(t, "--tls", "QUORATE_TOKEN_TTL=2s"), within(t, patience)
 	password := filepath.Join(t.TempDir(), "password")
 	is(t, os.WriteFile(password, []byte("secret\n"), 0o600), nil)
 
@@ -157,7 +157,7 @@ func TestTLSAndLogins(t *testing.T) {
 	// The credentials are ignored at first.
 	must(client.Put(ctx, "orders/1", "new"))
 	t.Parallel()
-	ctx = within(t, patience)
+	ctx = within(t, testTime)
 
 	for _, user := range []string{"root", "shop"} {
 		role := map[string]string{"root": "root", "shop": "orders"}[user]
