@@ -90,7 +90,7 @@ spec:
             matchLabels: { app: quorate }
       containers:
         - name: quorate
-          image: quorate:0.3.0
+          image: quorate:0.4.0
           args: [serve]
           env:
             - name: QUORATE_INDEX_BYTES_MAX
