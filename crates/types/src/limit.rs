@@ -77,10 +77,6 @@ limits! {
     UnfragmentedRevisionBytes = "of a watch without fragment",
     /// The size of one revision's events with their previous pairs.
     PrevKvRevisionBytes = "of a watch with prev_kv",
-    /// The pairs that a range of the etcd API returns if it sets no limit. No supported member reports it.
-    EtcdRangePairs = "pairs in a range without a limit",
-    /// The bytes that a range of the etcd API returns if it sets no limit. No supported member reports it.
-    EtcdRangeBytes = "bytes in a range without a limit",
     /// The memory that a client or an embedded node collects for a range without a limit.
     WholeRangeBytes = "of a whole range",
     /// The members of a cluster.

@@ -19,9 +19,6 @@ const PAGE: &str = "docs/limits.md";
 const NAMES: &str = "name in the error";
 const NO_CONSTANT: &str = "name the constant after the value, as <!-- FILE:NAME -->";
 
-/// No supported member reports these limits. They remain because programs can name them.
-const RETIRED_LIMITS: [Limit; 2] = [Limit::EtcdRangePairs, Limit::EtcdRangeBytes];
-
 /// Only a cluster with the log format of 0.1.0 reports this limit, so [`UPGRADE_PAGE`] describes it.
 const OLD_LIMIT: Limit = Limit::PrevKvAnswerBytes;
 const UPGRADE_PAGE: &str = "docs/upgrade-from-0.1.0.md";
@@ -90,7 +87,7 @@ fn every_limit_of_too_large_has_a_row() {
     let is_fixed = |name: &str| fixed.rows.iter().any(|row| row.names_in(NAMES).any(|listed| listed == name));
     let is_old = |name: &str| OLD_LIMIT.name() == name && upgrade.contains(&format!("`{name}`"));
 
-    let names = Limit::ALL.iter().filter(|limit| !RETIRED_LIMITS.contains(limit)).map(|limit| limit.name());
+    let names = Limit::ALL.iter().map(|limit| limit.name());
     report(
         names.filter(|name| !settings.has(name) && !is_fixed(name) && !is_old(name)).map(missing).collect(),
     );

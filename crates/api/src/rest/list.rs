@@ -22,9 +22,6 @@ use super::{
 
 const DEFAULT_LIMIT: u64 = 1000;
 
-/// Begins every page token. A member of 0.2.0 looks for the cluster's id only in a token that begins with this.
-const TAGGED: &str = "0";
-
 /// Separates the last key from the cluster's id in a page token.
 const SEPARATOR: [u8; 4] = [0; 4];
 
@@ -74,7 +71,7 @@ fn after(key: &[u8]) -> Bytes {
 /// Returns `REVISION.KEY`, with the cluster's id appended to the key.
 fn page_token(cluster: ClusterId, revision: Revision, last: &[u8]) -> String {
     let position = [last, &SEPARATOR, &cluster.to_be_bytes()].concat();
-    format!("{TAGGED}{revision}.{}", URL_SAFE_NO_PAD.encode(position))
+    format!("{revision}.{}", URL_SAFE_NO_PAD.encode(position))
 }
 
 /// Returns the listing's cluster and revision, and the last key of the previous page.

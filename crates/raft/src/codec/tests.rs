@@ -434,7 +434,6 @@ proptest! {
 fn answers_with_an_impossible_term_are_refused() {
     use pb::append_reply::Result as Reply;
     let greater = |term| pb::AppendReply {
-        takes_pipelines: true,
         takes_notices: false,
         health: None,
         result: Some(Reply::HigherVote(pb::Vote { term, node_id: 1, committed: false })),

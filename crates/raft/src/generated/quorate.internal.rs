@@ -526,9 +526,6 @@ pub struct AppendReply {
     /// Unset by releases that do not measure it.
     #[prost(message, optional, tag = "8")]
     pub health: ::core::option::Option<HealthReport>,
-    /// Whether the member reads the next append while it syncs this one. Otherwise a pipeline would cost a sync each.
-    #[prost(bool, tag = "9")]
-    pub takes_pipelines: bool,
     /// Whether the member knows `is_notice`.
     #[prost(bool, tag = "10")]
     pub takes_notices: bool,

@@ -447,8 +447,6 @@ async fn append<L: LeaderHandler>(
         promise_ms: context.promise_ms(),
         low_space: context.space.report().map(Into::into),
         health: Some(context.health.report(&context.peers)),
-        // A leader of 0.2.0 reads both flags.
-        takes_pipelines: true,
         takes_notices: true,
         ..codec::append_reply_to_pb(response)
     }))

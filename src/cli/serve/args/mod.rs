@@ -515,18 +515,12 @@ impl ConfigArgs {
     }
 }
 
-/// The default of `value_bytes_max` in the first release.
-const FIRST_VALUE_BYTES_MAX: usize = 1 << 20;
-
-/// Lets values grow with requests, because etcd has one setting for both.
-///
-/// Falls back to the smaller default of the first release if today's largest value does not fit into a
-/// request, so that the limits which that release accepted remain valid.
+/// Lets values grow and shrink with requests, because etcd has one setting for both.
 fn fit_value_into_request(limits: &mut Limits) {
     limits.value_bytes_max += limits.request_bytes_max.saturating_sub(Limits::default().request_bytes_max);
-    if limits.request_bytes_min() > limits.request_bytes_max {
-        limits.value_bytes_max = FIRST_VALUE_BYTES_MAX;
-    }
+
+    let excess = limits.request_bytes_min().saturating_sub(limits.request_bytes_max);
+    limits.value_bytes_max = limits.value_bytes_max.saturating_sub(excess);
 }
 
 fn one_line(text: &str) -> String {

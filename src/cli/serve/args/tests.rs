@@ -58,9 +58,19 @@ fn without_arguments_the_member_forms_a_cluster_of_its_own() {
 }
 
 #[test]
-fn a_request_limit_that_suited_the_first_release_is_still_valid() {
-    let config = load(&["--request-bytes-max", "1536KiB"]).expect("loads");
-    assert_eq!((config.validate(), config.limits.value_bytes_max), (Ok(()), 1 << 20));
+fn values_shrink_to_fit_into_a_request_unless_their_limit_is_set() {
+    for (request, value_kib) in [("1600KiB", 1536), ("1536KiB", 1528), ("100KiB", 92)] {
+        let config = load(&["--request-bytes-max", request]).expect("loads");
+        assert_eq!(
+            (config.validate(), config.limits.value_bytes_max),
+            (Ok(()), value_kib << 10),
+            "{request}"
+        );
+    }
+
+    let too_small = load(&["--request-bytes-max", "8KiB"]).expect("loads");
+    assert!(too_small.validate().is_err(), "no value fits");
+
     let chosen = load(&["--request-bytes-max", "1536KiB", "--value-bytes-max", "1536KiB"]).expect("loads");
     assert!(chosen.validate().is_err(), "a limit that was set is never lowered");
 }

@@ -215,8 +215,7 @@ fn about(options: &Options, title: &str, testbed: &Testbed) -> About {
         seed: Some(options.seed),
         nodes,
         clock_bound: (testbed.cluster.is_some() && testbed.monitor.is_some()).then_some(CLOCK_BOUND),
-        // Earlier releases reject unknown fields, and can still read a history without this one.
-        standard: Some(options.standard).filter(|standard| !standard.is_strict()),
+        standard: Some(options.standard),
         complete: false,
     }
 }
