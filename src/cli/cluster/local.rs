@@ -86,28 +86,25 @@ impl LocalCluster {
         self.certificates().as_ref().map(Certificates::for_clients)
     }
 
-    /// Checks that a node reports that it is ready, and answers a linearizable read. With authentication on, a
-    /// refusal must do: the node has recovered its state, or it would not know that it must refuse.
-    pub async fn probe(&self, node: &LocalNode) -> Result<(), Error> {
-        self.read(node).await.or_else(|error| if error.refusal().is_some() { Ok(()) } else { Err(error) })
-    }
+    /// Checks that a node reports that it is ready, and answers a linearizable read. A node that cannot reach a quorum
+    /// only has to answer. With authentication on, a refusal must do: the node has recovered its state, or it would not
+    /// know that it must refuse.
+    ///
+    /// Each request gets as much time as the caller has already waited, so that a slow node passes in the end.
+    pub async fn probe(&self, node: &LocalNode, waited: Duration) -> Result<(), Error> {
+        let client = self.client(node, waited.max(REQUEST_TIMEOUT))?;
 
-    /// Like [`LocalCluster::probe`], but a node that cannot reach a quorum only has to answer.
-    pub async fn check_started(&self, node: &LocalNode) -> Result<(), Error> {
-        if self.reaches_quorum(node) {
-            return self.probe(node).await;
-        }
-        match self.status(node).await {
-            Err(error) if error.refusal().is_none() => Err(error),
-            _ => Ok(()),
-        }
-    }
-
-    async fn read(&self, node: &LocalNode) -> Result<(), Error> {
-        if !self.status(node).await?.ready {
-            return Err(Error::NotReady("it is running, but has not caught up with a leader".into()));
-        }
-        self.client(node)?.get("ready-probe").await.map(drop)
+        let check = async {
+            let status = client.status(&node.addrs.client, CallOptions::default()).await?;
+            if !self.reaches_quorum(node) {
+                return Ok(());
+            }
+            if !status.ready {
+                return Err(Error::NotReady("it is running, but has not caught up with a leader".into()));
+            }
+            client.get("ready-probe").await.map(drop)
+        };
+        check.await.or_else(|error| if error.refusal().is_some() { Ok(()) } else { Err(error) })
     }
 
     /// Returns the running node that claims to lead and is not cut off from a majority. Of several, the highest term wins.
@@ -172,11 +169,11 @@ impl LocalCluster {
     }
 
     pub async fn status(&self, node: &LocalNode) -> Result<StatusResponse, Error> {
-        self.client(node)?.status(&node.addrs.client, CallOptions::default()).await
+        self.client(node, REQUEST_TIMEOUT)?.status(&node.addrs.client, CallOptions::default()).await
     }
 
-    fn client(&self, node: &LocalNode) -> Result<Client, Error> {
-        let client = ClientBuilder::new([&node.addrs.client]).timeout(REQUEST_TIMEOUT);
+    fn client(&self, node: &LocalNode, timeout: Duration) -> Result<Client, Error> {
+        let client = ClientBuilder::new([&node.addrs.client]).timeout(timeout);
         client.tls(self.client_tls()).credentials(self.dir.credentials.clone()).sessions(false).build()
     }
 }

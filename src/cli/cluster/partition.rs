@@ -1,6 +1,9 @@
 //! `isolate` and `heal`. Both wait for their effect, so that a script needs no `sleep`.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use futures::TryFutureExt;
 use quorate_commands::launcher;
@@ -73,7 +76,9 @@ pub(super) async fn heal(dir: &ClusterDir) -> Result<(), ClusterError> {
 
     if cluster.has_quorum() {
         for node in &behind {
-            settle(|| cluster.probe(node).map_err(|error| format!("member {}: {error}", node.id))).await;
+            let began = Instant::now();
+            let probe = || cluster.probe(node, began.elapsed());
+            settle(|| probe().map_err(|error| format!("member {}: {error}", node.id))).await;
         }
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! `start` and `restart`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::TryFutureExt;
 use quorate_commands::{
@@ -148,7 +148,8 @@ async fn launch<'a>(
 async fn wait_ready(cluster: &LocalCluster, all: &[Starting<'_>]) -> Result<(), ClusterError> {
     let watched: Vec<_> = all.iter().map(|starting| (starting.node.id, &starting.process)).collect();
     for awaited in all {
-        let probe = || cluster.check_started(awaited.node).map_err(|error| error.to_string());
+        let began = Instant::now();
+        let probe = || cluster.probe(awaited.node, began.elapsed()).map_err(|error| error.to_string());
         if let Err(error) = launcher::wait_ready(&watched, READY_TIMEOUT, probe).await {
             let exited = |starting: &&Starting| error.exited() == Some(starting.node.id);
             return Err(all.iter().find(exited).unwrap_or(awaited).explain(error));

@@ -1,9 +1,16 @@
-//! `--round-trip`.
+//! Members that respond slowly, because of `--round-trip` or a busy machine.
 
 use std::time::{Duration, Instant};
 
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    task::spawn_blocking,
+    time::sleep,
+};
+
 use super::{Place, assert_fails};
-use crate::support::cli;
+use crate::support::{SOON, cli, eventually, ports};
 
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 
@@ -41,4 +48,33 @@ fn the_distance_outlasts_a_partition_and_a_stop_and_can_be_changed() {
 #[test]
 fn a_distance_at_which_no_leader_lasts_is_refused() {
     assert_fails(Place::new().start(&["--round-trip", "1s"]), 2, "at most 300ms");
+}
+
+#[tokio::test]
+async fn a_member_that_takes_seconds_to_respond_still_starts() {
+    let place = Place::new();
+    let hidden = ports::free_addr();
+    let mut start = place.start_command(&["--nodes", "1"]);
+    start.env("QUORATE_LISTEN_CLIENT", &hidden);
+    let started = spawn_blocking(|| cli::finish(start));
+
+    // The member's usual port must be free until the command has checked it.
+    eventually("the member listens", SOON, async || {
+        TcpStream::connect(&hidden).await.map_err(|error| error.to_string())
+    })
+    .await;
+    tokio::spawn(forward_late(TcpListener::bind(place.endpoint(1)).await.unwrap(), hidden));
+
+    started.await.unwrap().expect(0);
+}
+
+/// Forwards each connection to `target`, beginning 1.5 s after it was accepted.
+async fn forward_late(listener: TcpListener, target: String) {
+    while let Ok((mut client, _)) = listener.accept().await {
+        let target = target.clone();
+        tokio::spawn(async move {
+            sleep(Duration::from_millis(1500)).await;
+            copy_bidirectional(&mut client, &mut TcpStream::connect(target).await?).await
+        });
+    }
 }
