@@ -238,7 +238,7 @@ pub fn tests() -> Vec<Trial> {
     let mut tests = Vec::new();
     for (tier, seeds) in [("", 1..=QUICK_SEEDS), (LONG, QUICK_SEEDS + 1..=SCENARIO_SEEDS)] {
         for scenario in scenarios::all() {
-            let name = format!("{tier}scenario::{}", scenario.name);
+            let name = format!("scenario::{}{tier}", scenario.name);
             let seeds = seeds.clone();
             tests.push(Trial::test(name, move || survives(&scenario, seeds)));
         }
@@ -246,7 +246,7 @@ pub fn tests() -> Vec<Trial> {
 
     for case in all() {
         let tier = if QUICK_MUTANTS.contains(&case.twin.mutant) { "" } else { LONG };
-        let name = format!("{tier}unprotected::{} ({})", name_of(case.twin.mutant), case.by);
+        let name = format!("unprotected::{} ({}){tier}", name_of(case.twin.mutant), case.by);
         tests.push(Trial::test(name, move || case.must_catch()));
     }
 

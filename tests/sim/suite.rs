@@ -10,8 +10,8 @@ use crate::{
     world::LocalReads,
 };
 
-/// Begins the name of each test of the long tier, as scripts/test/rust.sh expects.
-pub const LONG: &str = "long_tier::";
+/// Ends the name of each test of the long tier, as `#[test_tag::tag(long)]` does for other tests.
+pub const LONG: &str = "::long::test";
 
 /// A check that runs once for each of some fixed seeds.
 struct Series {
@@ -44,7 +44,7 @@ const SERIES: [Series; 5] = [
         quick: &[1, 2],
         check: |seed| held(&Setup { clocks: false, ..Setup::of(seed) }),
     },
-    Series { name: "repeats", seeds: 7..=12, quick: &[8, 9], check: repeats },
+    Series { name: "repeats", seeds: 7..=12, quick: &[8], check: repeats },
 ];
 
 impl Series {
@@ -52,14 +52,16 @@ impl Series {
         let Series { name, seeds, quick, check } = self;
         seeds.map(move |seed| {
             let tier = if quick.contains(&seed) { "" } else { LONG };
-            Trial::test(format!("{tier}{name}::seed_{seed:02}"), move || check(seed))
+            Trial::test(format!("{name}::seed_{seed:02}{tier}"), move || check(seed))
         })
     }
 }
 
 pub fn tests() -> Vec<Trial> {
     let mut tests: Vec<_> = SERIES.into_iter().flat_map(Series::tests).collect();
-    tests.push(Trial::test("corpus", || corpus().into_iter().try_for_each(|setup| held(&setup))));
+    for setup in corpus() {
+        tests.push(Trial::test(format!("corpus::seed_{}{LONG}", setup.seed), move || held(&setup)));
+    }
     tests.extend(round_trips::tests());
     tests.extend(failover::tests());
     tests.extend(gallery::tests());

@@ -38,6 +38,7 @@ async fn start(dir: &Path) -> Cluster {
 }
 
 /// CVE-2026-59818: a certificate that was revoked for gRPC still worked on the listener for HTTP.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn grpc_and_the_gateway_agree_on_a_certificate_until_and_after_its_user_is_deleted() {
     let (dir, foreign) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -64,6 +65,7 @@ async fn grpc_and_the_gateway_agree_on_a_certificate_until_and_after_its_user_is
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_root_without_a_password_must_enable_authentication_with_its_own_certificate() {
     let dir = tempfile::tempdir().unwrap();
@@ -83,6 +85,7 @@ async fn a_root_without_a_password_must_enable_authentication_with_its_own_certi
 }
 
 /// GHSA-6vch-q96h-7gc3.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn both_ports_give_up_a_handshake_that_stalls() {
     let dir = tempfile::tempdir().unwrap();

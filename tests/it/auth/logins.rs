@@ -17,6 +17,7 @@ use crate::support::{
 };
 
 /// CVE-2021-28235 put passwords into debugging output.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn no_password_or_token_reaches_a_log_or_the_disk() {
     let dir = tempfile::tempdir().unwrap();
@@ -41,6 +42,7 @@ async fn no_password_or_token_reaches_a_log_or_the_disk() {
 }
 
 /// A linearizable read on the leader takes a round of heartbeats, on the one thread that also serves the logins.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn heartbeats_overtake_a_flood_of_logins() {
     let mut spec = Spec::stable_leader();
@@ -79,6 +81,7 @@ fn is_in_files(dir: &Path, text: &str) -> bool {
     })
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_first_lease_read_finds_the_leader_after_a_login_at_a_follower() {
     let cluster = Cluster::start(Spec::stable_leader()).await;

@@ -296,6 +296,7 @@ async fn run(mut matrix: Matrix, rows: &[Row]) {
     report(matrix.findings);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_rpc_has_a_row() {
     let held = Held { session: json!(0), lock: json!(0), election: json!(0), leader: json!(0) };
@@ -309,18 +310,21 @@ fn every_rpc_has_a_row() {
     assert!(ROUTES.iter().all(|(_, name)| covered.contains(*name)));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn each_native_rpc_serves_only_those_who_may_call_it() {
     let (matrix, rows, _) = Matrix::start().await;
     run(matrix, &rows).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn each_rpc_of_etcd_serves_only_those_who_may_call_it() {
     let (matrix, _, rows) = Matrix::start().await;
     run(matrix, &rows).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn each_route_of_the_gateway_serves_only_those_who_may_call_it() {
     let (mut matrix, _, rows) = Matrix::start().await;
@@ -338,6 +342,7 @@ async fn each_route_of_the_gateway_serves_only_those_who_may_call_it() {
     report(matrix.findings);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn each_route_of_the_http_api_serves_only_those_who_may_call_it() {
     needs::require!(tool("curl"));

@@ -33,6 +33,7 @@ async fn knows_ann(cluster: &Cluster, id: u64, token: &str) {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn users_survive_a_snapshot_and_a_restart_and_root_promotes_through_a_follower() {
     let mut spec = Spec { members: 1, ..Spec::stable_leader() };

@@ -5,15 +5,17 @@ use std::{fs, io, path::Path, process::Command, time::Duration};
 use quorate_client::pb::v1;
 use quorate_types::{Error, Level};
 
+use super::one_member;
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, Spec},
     eventually, needs,
 };
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn below_the_disk_reserve_only_writes_that_add_data_are_refused() {
-    let mut cluster = super::one_member().await;
+    let mut cluster = one_member().await;
     cluster.node(1).put("k", "v").await.expect("a write");
     cluster.kill(1);
     cluster.launch(1, &["--free-bytes-min", "1000000000000000000"]);
@@ -36,6 +38,7 @@ async fn below_the_disk_reserve_only_writes_that_add_data_are_refused() {
         .expect("compaction is accepted");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_with_a_full_disk_still_forwards_writes() {
     let mut cluster = Cluster::three().await;
@@ -95,6 +98,7 @@ fn damaged(cluster: &Cluster) -> Vec<String> {
     names.filter(|name| name.starts_with("damaged")).collect()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_loses_no_acknowledged_write() {
     let Some(disk) = SmallDisk::mount("32m") else { return };
@@ -127,6 +131,7 @@ async fn a_full_disk_loses_no_acknowledged_write() {
     assert!(found >= acknowledged, "found only {found} of {acknowledged} keys");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn overwriting_a_few_keys_never_fills_a_small_disk_for_good() {
     let Some(disk) = SmallDisk::mount("300m") else { return };
@@ -139,6 +144,7 @@ async fn overwriting_a_few_keys_never_fills_a_small_disk_for_good() {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn steady_overwrites_are_never_refused_on_a_small_disk() {
     let Some(disk) = SmallDisk::mount("300m") else { return };
@@ -156,6 +162,7 @@ async fn steady_overwrites_are_never_refused_on_a_small_disk() {
 
 /// Regression: if the state ran out of space before the log, the process hung in sled's destructor, and no
 /// supervisor could restart it. Only a member without a reserve gets that far.
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_member_that_fails_on_a_full_disk_exits() {
     let Some(disk) = SmallDisk::mount("200m") else { return };
@@ -182,6 +189,7 @@ fn large_comparison() -> v1::Txn {
     v1::Txn { compares: vec![compare], ..delete.into() }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_survives_a_nearly_full_disk_and_compaction_frees_space() {
     let Some(disk) = SmallDisk::mount("200m") else { return };
@@ -232,6 +240,7 @@ async fn a_member_survives_a_nearly_full_disk_and_compaction_frees_space() {
     .await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_defragmentation_stops_at_the_reserve() {
     let Some(disk) = SmallDisk::mount("500m") else { return };

@@ -34,6 +34,7 @@ fn blobs() -> Option<v1::Keys> {
 
 /// Regression: when client connections used up all file descriptors (1,024 by default on Linux), the member
 /// failed at its next snapshot.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_do_not_exhaust_file_descriptors() {
     let flags = ["--snapshot-log-bytes", "64KiB"].map(str::to_owned).to_vec();
@@ -55,6 +56,7 @@ async fn idle_connections_do_not_exhaust_file_descriptors() {
 }
 
 /// Regression: sled never evicted large values, so a member kept all of them in memory.
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn stored_values_do_not_exhaust_memory() {
     let cluster = member(&[]).await;
@@ -76,6 +78,7 @@ async fn let_buffers_grow(cluster: &Cluster, time: Duration) {
     tokio::time::sleep(time).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn half_sent_requests_do_not_exhaust_memory() {
     let cluster = member(&["--client-bytes-max", "16MiB"]).await;
@@ -97,6 +100,7 @@ async fn half_sent_requests_do_not_exhaust_memory() {
     assert!(after < before + 50, "{before} MiB before, {after} MiB with 120 MiB half sent");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_answers_do_not_exhaust_memory() {
     let cluster = member(&["--client-bytes-max", "16MiB"]).await;
@@ -129,6 +133,7 @@ async fn unread_answers_do_not_exhaust_memory() {
 }
 
 /// Regression: every stream encoded its own copy of an event, regardless of the budget.
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_event_on_many_streams_does_not_exhaust_memory() {
     let cluster = member(&["--client-bytes-max", "16MiB"]).await;
@@ -154,6 +159,7 @@ async fn a_large_event_on_many_streams_does_not_exhaust_memory() {
 }
 
 /// Regression: a scan held its read permit until it finished, even if the client never read the results.
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_scans_hold_no_permits() {
     let cluster = member(&["--inflight-reads-max", "8"]).await;
@@ -170,6 +176,7 @@ async fn unread_scans_hold_no_permits() {
 
 /// HTTP/2 libraries treat many small frames or cancelled calls as an attack, and close the connection. A busy
 /// client can legitimately produce both, so the member must tolerate them.
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn small_messages_and_cancelled_calls_do_not_close_a_connection() {
     let cluster = member(&[]).await;
@@ -198,6 +205,7 @@ async fn small_messages_and_cancelled_calls_do_not_close_a_connection() {
     assert_eq!(end["grpc-status"], "0");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn one_client_cannot_take_all_sessions() {
     let flags = ["--sessions-max", "100"].map(str::to_owned).into();
@@ -214,6 +222,7 @@ async fn one_client_cannot_take_all_sessions() {
 
 /// Regression: the health service accepted messages larger than `limits.request_bytes_max`, which escaped the
 /// transport's memory accounting.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_health_service_refuses_a_message_above_the_limit() {
     use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
@@ -225,6 +234,7 @@ async fn the_health_service_refuses_a_message_above_the_limit() {
     assert!(refused.message().contains("limits.request_bytes_max"), "{refused:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_raises_its_soft_limit_on_open_files() {
     let cluster = Cluster::start(Spec { members: 1, open_files: Some(512), ..Spec::default() }).await;
@@ -233,6 +243,7 @@ async fn a_member_raises_its_soft_limit_on_open_files() {
     assert_eq!(files.split_whitespace().collect::<Vec<_>>(), ["512", "512", "files"]);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn at_the_connection_limit_a_newcomer_is_told_why_and_an_operator_is_served() {
     let cluster = member(&["--connections-max", "8"]).await;

@@ -36,6 +36,7 @@ async fn count(cluster: &Cluster) -> u64 {
     cluster.node(1).range(keys, Level::Linearizable).await.expect("a read").result.count
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_line_deletes_many_keys_in_one_revision_and_says_when_a_list_is_cut() {
     let cluster = member().await;
@@ -61,6 +62,7 @@ async fn the_command_line_deletes_many_keys_in_one_revision_and_says_when_a_list
     assert_eq!(count(&cluster).await, 0);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_with_many_keys_is_fully_revoked() {
     let cluster = member().await;
@@ -77,6 +79,7 @@ async fn a_lease_with_many_keys_is_fully_revoked() {
     );
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_key_list_is_paginated() {
     let cluster = member().await;

@@ -63,6 +63,7 @@ fn segments(log: &Path) -> Vec<PathBuf> {
     files
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wal_that_lost_entries_is_refused() {
     let (mut cluster, earlier) = killed_member("wal").await;
@@ -90,6 +91,7 @@ async fn a_wal_that_lost_entries_is_refused() {
     cluster.wait_ready(1).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sled_log_that_lost_entries_is_refused() {
     let (mut cluster, earlier) = killed_member("sled").await;

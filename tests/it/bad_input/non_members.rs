@@ -25,6 +25,7 @@ async fn send_bytes(addr: &str, bytes: &[u8]) {
     let _ = tokio::time::timeout(Duration::from_millis(300), stream.read_to_end(&mut answer)).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_on_either_port_does_not_stop_the_member() {
     let cluster = one_member().await;
@@ -39,6 +40,7 @@ async fn garbage_on_either_port_does_not_stop_the_member() {
     assert_serving(&cluster).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_do_not_block_other_clients() {
     let cluster = one_member().await;
@@ -71,6 +73,7 @@ async fn ask_for_vote(
     peer.vote(request).await.map(tonic::Response::into_inner)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_calls_for_another_cluster_or_member_are_refused() {
     let cluster = one_member().await;

@@ -46,6 +46,7 @@ fn check(name: &str, error: &Error, reason: &str, words: &str) {
     assert!(error.to_string().contains(words), "{name}: {words:?} is not in the message: {error}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_writes_are_refused_with_a_detailed_error() {
     let cluster = one_member().await;
@@ -72,6 +73,7 @@ async fn invalid_writes_are_refused_with_a_detailed_error() {
     assert_serving(&cluster).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_largest_allowed_key_and_value_are_accepted() {
     let cluster = one_member().await;
@@ -81,6 +83,7 @@ async fn the_largest_allowed_key_and_value_are_accepted() {
     assert_serving(&cluster).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_transactions_are_refused_as_a_whole() {
     let cluster = one_member().await;
@@ -118,6 +121,7 @@ async fn invalid_transactions_are_refused_as_a_whole() {
 
 /// Regression: a member decoded all operations before it refused them, which delayed other clients. An error
 /// that names `MESSAGE_PARTS_MAX` proves that the request was refused before decoding.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn too_many_empty_operations_are_refused_before_they_are_decoded() {
     let cluster = one_member().await;
@@ -129,6 +133,7 @@ async fn too_many_empty_operations_are_refused_before_they_are_decoded() {
     assert_serving(&cluster).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_reads_are_refused_with_a_reason() {
     let cluster = one_member().await;
@@ -166,6 +171,7 @@ async fn invalid_reads_are_refused_with_a_reason() {
     assert_serving(&cluster).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_metadata_is_refused() {
     let cluster = one_member().await;
@@ -191,6 +197,7 @@ struct FuturePut {
     added_field: String,
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_fields_are_ignored() {
     let cluster = one_member().await;
@@ -222,6 +229,7 @@ where
     Ok(answer.into_inner())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_range_can_be_sorted_and_limited() {
     let cluster = one_member().await;

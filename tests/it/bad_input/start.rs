@@ -2,7 +2,7 @@
 
 use std::{fs, net::TcpListener, process::Command};
 
-use super::one_member;
+use super::{assert_serving, one_member};
 use crate::support::{
     cli::{self, Done},
     cluster::{Cluster, Spec},
@@ -25,6 +25,7 @@ fn refuses(command: Command, code: i32, words: &[&str]) -> Done {
     done
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_data_directory_of_another_member_is_refused() {
     let spec = Spec { members: 3, ..Spec::default() };
@@ -37,15 +38,17 @@ async fn the_data_directory_of_another_member_is_refused() {
     cluster.wait_all_ready().await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_in_use_is_refused() {
     let cluster = one_member().await;
     // Use different ports, so that only the directory conflicts.
     let other = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
     refuses(other.serve_command_on(&cluster.data_dir(1), 1, &[]), FAILED, &["in use by another process"]);
-    super::assert_serving(&cluster).await;
+    assert_serving(&cluster).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_occupied_port_is_reported_with_its_address() {
     for peer in [false, true] {
@@ -56,6 +59,7 @@ async fn an_occupied_port_is_reported_with_its_address() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_that_cannot_be_created_is_reported_with_its_path() {
     let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
@@ -66,6 +70,7 @@ async fn a_directory_that_cannot_be_created_is_reported_with_its_path() {
     refuses(cluster.serve_command_on(&file, 1, &[]), FAILED, &["a-file"]);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_with_foreign_files_is_refused_and_left_unchanged() {
     let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
@@ -76,6 +81,7 @@ async fn a_directory_with_foreign_files_is_refused_and_left_unchanged() {
     assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 1, "files were added");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn placeholders_do_not_make_a_directory_foreign_but_other_hidden_files_do() {
     let mut cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
@@ -100,6 +106,7 @@ async fn placeholders_do_not_make_a_directory_foreign_but_other_hidden_files_do(
     assert_eq!(fs::read_to_string(dir.join(".gitignore")).expect("the placeholder"), "*");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_configuration_error_names_the_field() {
     let cluster = Cluster::prepare(Spec { members: 3, ..Spec::default() }).await;
@@ -112,6 +119,7 @@ async fn a_configuration_error_names_the_field() {
     refuses(cluster.serve_command(1, &["--replace", "2"]), USAGE, &["join"]);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_with_another_log_store_is_refused() {
     let mut cluster = one_member().await;
@@ -121,6 +129,7 @@ async fn a_data_directory_with_another_log_store_is_refused() {
     refuses(other.serve_command_on(&dir, 1, &[]), FAILED, &["wal", "sled"]);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_without_the_setting_keeps_the_log_on_sled() -> Result<(), quorate::Error> {
     use quorate::{Config, LogStoreKind, Node};

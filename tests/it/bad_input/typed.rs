@@ -23,6 +23,7 @@ async fn logs(cluster: &Cluster, id: u64, words: &str) {
     eventually(words, SOON, found).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn addresses_may_be_urls_whose_scheme_agrees_with_tls() {
     let mut cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
@@ -46,6 +47,7 @@ async fn addresses_may_be_urls_whose_scheme_agrees_with_tls() {
     says(cli::finish(cluster.serve_command(1, &portless)), 2, "advertise_client: \"db1\" is not an address");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_member_does_not_take_a_clients_certificate_from_the_environment() {
     let mut command = cli::command();
@@ -55,6 +57,7 @@ fn a_member_does_not_take_a_clients_certificate_from_the_environment() {
     assert!(config.contains("member-key.pem") && !config.contains("alice"), "{config}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn printing_the_configuration_refuses_what_serving_refuses() {
     let dir = tempfile::tempdir().unwrap();
@@ -69,6 +72,7 @@ fn printing_the_configuration_refuses_what_serving_refuses() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn printing_the_settings_that_all_members_share_only_warns() {
     for (flags, missing) in [
@@ -83,6 +87,7 @@ fn printing_the_settings_that_all_members_share_only_warns() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn ignored_variables_and_an_empty_file_are_warned_about() {
     let empty = tempfile::NamedTempFile::new().unwrap();
@@ -94,6 +99,7 @@ fn ignored_variables_and_an_empty_file_are_warned_about() {
     assert!(said.contains("did you mean QUORATE_MEMBERS?"), "{said}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_capital_m_is_not_read_as_months() {
     let with_variable = |time| {
@@ -117,6 +123,7 @@ fn a_capital_m_is_not_read_as_months() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_joiner_that_the_leader_cannot_reach_is_reported_on_both_sides() {
     let mut cluster = one_member().await;
@@ -130,6 +137,7 @@ async fn a_joiner_that_the_leader_cannot_reach_is_reported_on_both_sides() {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn two_voters_are_warned_about() {
     let mut cluster = one_member().await;
@@ -138,6 +146,7 @@ async fn two_voters_are_warned_about() {
     says(cluster.cli_at(1, &["members"]), 0, "two voters");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_takes_a_compressed_pipe_and_names_what_it_cannot_take() {
     let (old, new) = (one_member().await, Cluster::prepare(Spec { members: 1, ..Spec::default() }).await);
@@ -167,6 +176,7 @@ async fn restore_takes_a_compressed_pipe_and_names_what_it_cannot_take() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn cert_writes_only_certificates_that_work() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());

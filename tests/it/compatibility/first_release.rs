@@ -28,6 +28,7 @@ fn killed_while_installing(release: &Release) -> (Members, NodeId) {
     (members, lagging)
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn only_the_first_release_can_leave_a_snapshot_ahead_of_the_log() {
     let (members, id) = killed_while_installing(&Release::second());
@@ -36,6 +37,7 @@ fn only_the_first_release_can_leave_a_snapshot_ahead_of_the_log() {
 }
 
 /// The migration creates the watermark's file, purges the log, and writes the watermark. Each step is atomic.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_migration_continues_after_each_of_its_steps() {
     for steps in 0..=3 {
@@ -76,6 +78,7 @@ async fn start_with_failing_writes(members: &Members, id: NodeId, on_limit: &str
     assert!(failures > 0, "no write has failed");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_migration_survives_a_kill_in_a_write_and_a_write_that_fails() {
     for on_limit in ["-", "''"] {
@@ -111,6 +114,7 @@ fn cluster_id(members: &Members) -> u64 {
     identity.lines().find_map(|line| line.strip_prefix("cluster_id = ")).unwrap().parse().unwrap()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_is_not_migrated_while_another_runs_the_first_release() {
     let members = Members::of(&Release::first(), CLUSTER);

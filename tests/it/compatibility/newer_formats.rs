@@ -54,11 +54,13 @@ fn put_sealed(dir: &Path, key: Key, version: u8, body: &[u8]) {
     engine.write(&batch).and_then(|()| engine.flush()).unwrap();
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_newer_identity_is_refused_whatever_its_other_fields_are() {
     assert_refused(|dir| fs::write(dir.join("identity.toml"), "format = 99\nmember = 'one'\n").unwrap());
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_newer_segment_is_refused() {
     assert_refused(|dir| {
@@ -73,6 +75,7 @@ fn a_newer_segment_is_refused() {
     });
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn an_unknown_command_is_refused() {
     assert_refused(|dir| {
@@ -88,6 +91,7 @@ fn an_unknown_command_is_refused() {
     });
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn newer_records_of_the_state_are_refused() {
     let block = Key::Block { main: u64::MAX, sub: 0 };
@@ -96,11 +100,13 @@ fn newer_records_of_the_state_are_refused() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn an_unknown_operation_on_a_lease_is_refused() {
     assert_refused(|dir| put_sealed(dir, Key::FIRST_LEASES, 1, &[0, 0, 0, 0, NEWER, 7]));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_cluster_that_was_upgraded_to_newer_rules_is_refused() {
     assert_refused(|dir| {
@@ -119,11 +125,13 @@ fn a_cluster_that_was_upgraded_to_newer_rules_is_refused() {
     });
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_newer_snapshot_is_refused() {
     assert_refused(|dir| edit(&files(&dir.join("snapshots"), "snapshot")[0], |bytes| bytes[8] = NEWER));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_newer_backup_is_refused() {
     let newer_head: fn(&mut Vec<u8>) = |bytes| {

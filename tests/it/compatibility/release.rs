@@ -48,8 +48,31 @@ pub const ROTATION_SNAPSHOT: DataSet = DataSet { name: "rotation-snapshot", memb
 /// after its removal.
 pub const REPLICAS: DataSet = DataSet { name: "replicas", members: 3, log_store: "wal" };
 
+/// Defines two tests for each function that checks some releases. CI checks [`Release::sample`], and the long tier
+/// checks the others.
+macro_rules! test_releases {
+    ($($check:ident),+ $(,)?) => {$(
+        mod $check {
+            use super::*;
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn sample() {
+                $check(Release::sample().into()).await;
+            }
+
+            #[tokio::test(flavor = "multi_thread")]
+            async fn others() {
+                let mut others = Release::all();
+                others.retain(|release| !Release::sample().contains(release));
+                $check(others).await;
+            }
+        }
+    )+};
+}
+pub(super) use test_releases;
+
 /// A release, named by its commit.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Release(pub String);
 
 impl Release {
@@ -60,6 +83,11 @@ impl Release {
         names.sort();
         assert!(names.len() >= 2, "releases are missing: {names:?}");
         names.into_iter().map(Release).collect()
+    }
+
+    /// The first release of each log format, and the last release.
+    pub fn sample() -> [Release; 5] {
+        ["2bb5c89", "6f4b6e03", "d703110e", "41c31bc5", "0946a7ca"].map(|commit| Release(commit.into()))
     }
 
     pub fn first() -> Release {

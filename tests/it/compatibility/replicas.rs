@@ -9,7 +9,7 @@ use super::{
     contents::describe,
     members::Members,
     record::{pack, status, write_one_of_everything},
-    release::{REPLICAS, Release},
+    release::{REPLICAS, Release, test_releases},
     stored_data::assert_opens,
 };
 use crate::support::{SOON, eventually};
@@ -49,9 +49,8 @@ async fn restart(members: &mut Members, replica: u64) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn replicas_open_under_a_new_list_and_keep_their_ids() {
-    for release in Release::all().into_iter().filter(Release::has_replicas) {
+async fn replicas_open_under_a_new_list_and_keep_their_ids(releases: Vec<Release>) {
+    for release in releases.into_iter().filter(Release::has_replicas) {
         let mut members = Members::of(&release, REPLICAS);
         assert_opens(&mut members, &release, REPLICAS).await;
         for (replica, id) in [(2, 4), (3, 5)] {
@@ -60,3 +59,5 @@ async fn replicas_open_under_a_new_list_and_keep_their_ids() {
         assert!(members.data_dir(3).join("before-removal/identity.toml").exists());
     }
 }
+
+test_releases!(replicas_open_under_a_new_list_and_keep_their_ids);

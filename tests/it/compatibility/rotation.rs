@@ -15,7 +15,7 @@ use super::{
     contents::{self, assert_same, first_write_of},
     members::Members,
     record::{SNAPSHOT_SOON, grant, open_session, pack, status, write_until_purged},
-    release::{ROTATION_LOG, ROTATION_SNAPSHOT, Release},
+    release::{ROTATION_LOG, ROTATION_SNAPSHOT, Release, test_releases},
     users::{self, add_user, client_as, enable_auth, take_a_lock},
 };
 use crate::support::{SOON, cli, eventually};
@@ -224,15 +224,15 @@ async fn assert_has_everything(mut members: Members, release: &Release) {
     assert!(!has_state || !members.log(1).contains("damaged"), "the state of {release:?} was rebuilt");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_log_is_replayed_by_the_rules_of_format_4() {
-    for release in Release::all().into_iter().filter(Release::has_rotation) {
+async fn a_log_is_replayed_by_the_rules_of_format_4(releases: Vec<Release>) {
+    for release in releases.into_iter().filter(Release::has_rotation) {
         let members = Members::of(&release, ROTATION_LOG);
         assert_eq!(members.snapshot(1), None);
         assert_has_everything(members, &release).await;
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_state_and_the_snapshot_each_keep_everything() {
     for release in Release::all().into_iter().filter(Release::has_rotation) {
@@ -243,9 +243,8 @@ async fn the_state_and_the_snapshot_each_keep_everything() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_restore_keeps_passwords_and_jobs_but_no_token() {
-    for release in Release::all().into_iter().filter(Release::has_rotation) {
+async fn a_restore_keeps_passwords_and_jobs_but_no_token(releases: Vec<Release>) {
+    for release in releases.into_iter().filter(Release::has_rotation) {
         let mut members = Members::new(cli::binary(), ROTATION_LOG, tempfile::tempdir().unwrap());
         let mut restore = members.command("restore", 1);
         restore.arg(release.file(BACKUP));
@@ -257,3 +256,5 @@ async fn a_restore_keeps_passwords_and_jobs_but_no_token() {
         assert_has_users_and_jobs(&members, &root, &release).await;
     }
 }
+
+test_releases!(a_log_is_replayed_by_the_rules_of_format_4, a_restore_keeps_passwords_and_jobs_but_no_token);

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::support::{NEVER, cli, load::put_many};
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_split_delete_prints_the_revisions_that_undo_it() {
     let mut members = Members::of(&Release::second(), WAL);
@@ -30,6 +31,7 @@ async fn a_split_delete_prints_the_revisions_that_undo_it() {
     assert_eq!(undone["restored"], 10_050);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_split_delete_finds_a_lock_before_its_first_batch() {
     let mut members = Members::of(&Release::second(), WAL);

@@ -7,7 +7,7 @@ use quorate::{Config, MemberAddr, Node};
 use super::{
     contents::{assert_same, describe, pairs},
     members::Members,
-    release::{CLUSTER, DataSet, Release, SLED, WAL, files},
+    release::{CLUSTER, DataSet, Release, SLED, WAL, files, test_releases},
 };
 use crate::support::{cli, ports};
 
@@ -20,8 +20,8 @@ pub async fn assert_opens(members: &mut Members, release: &Release, set: DataSet
     }
 }
 
-async fn assert_every_release_opens(set: DataSet) {
-    for release in Release::all() {
+async fn assert_each_opens(releases: Vec<Release>, set: DataSet) {
+    for release in releases {
         let mut members = Members::of(&release, set);
         assert_opens(&mut members, &release, set).await;
         // What this build adds must be readable together with what was there.
@@ -35,30 +35,27 @@ async fn assert_every_release_opens(set: DataSet) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_write_ahead_log_is_replayed_by_the_rules_of_its_release() {
-    assert_every_release_opens(WAL).await;
+async fn a_write_ahead_log_is_replayed_by_the_rules_of_its_release(releases: Vec<Release>) {
+    assert_each_opens(releases, WAL).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_log_in_sled_is_replayed() {
-    assert_every_release_opens(SLED).await;
+async fn a_log_in_sled_is_replayed(releases: Vec<Release>) {
+    assert_each_opens(releases, SLED).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_opens_and_its_lagging_member_catches_up() {
-    assert_every_release_opens(CLUSTER).await;
+async fn a_cluster_opens_and_its_lagging_member_catches_up(releases: Vec<Release>) {
+    assert_each_opens(releases, CLUSTER).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_lost_state_is_rebuilt_from_the_snapshot() {
-    for release in Release::all() {
+async fn a_lost_state_is_rebuilt_from_the_snapshot(releases: Vec<Release>) {
+    for release in releases {
         let mut members = Members::of(&release, SLED);
         fs::remove_dir_all(members.data_dir(1).join("state")).unwrap();
         assert_opens(&mut members, &release, SLED).await;
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_torn_write_at_the_end_of_the_log_is_discarded() {
     for release in Release::all() {
@@ -74,9 +71,8 @@ async fn a_torn_write_at_the_end_of_the_log_is_discarded() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_embedded_node_opens_the_data() {
-    for release in Release::all() {
+async fn an_embedded_node_opens_the_data(releases: Vec<Release>) {
+    for release in releases {
         let dir = release.unpack(SLED);
         let config = Config {
             members: [(1, MemberAddr { peer: "127.0.0.1:0".into(), client: String::new() })].into(),
@@ -103,9 +99,8 @@ async fn assert_has_the_pairs(members: &mut Members, release: &Release, set: Dat
     assert_eq!(found, recorded.lines().filter(is_kept).collect::<Vec<_>>(), "{release:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn recover_founds_a_cluster_from_the_whole_log() {
-    for release in Release::all() {
+async fn recover_founds_a_cluster_from_the_whole_log(releases: Vec<Release>) {
+    for release in releases {
         let mut members = Members::of(&release, WAL);
         members.recover(1).expect(0);
         assert_has_the_pairs(&mut members, &release, WAL).await;
@@ -115,9 +110,8 @@ async fn recover_founds_a_cluster_from_the_whole_log() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_backup_is_restored() {
-    for release in Release::all().into_iter().filter(|release| release.0 != Release::first().0) {
+async fn a_backup_is_restored(releases: Vec<Release>) {
+    for release in releases.into_iter().filter(|release| release.0 != Release::first().0) {
         let mut members = Members::new(cli::binary(), WAL, tempfile::tempdir().unwrap());
         let mut restore = members.command("restore", 1);
         restore.arg(release.backup());
@@ -125,3 +119,13 @@ async fn a_backup_is_restored() {
         assert_has_the_pairs(&mut members, &release, CLUSTER).await;
     }
 }
+
+test_releases!(
+    a_write_ahead_log_is_replayed_by_the_rules_of_its_release,
+    a_log_in_sled_is_replayed,
+    a_cluster_opens_and_its_lagging_member_catches_up,
+    a_lost_state_is_rebuilt_from_the_snapshot,
+    an_embedded_node_opens_the_data,
+    recover_founds_a_cluster_from_the_whole_log,
+    a_backup_is_restored
+);

@@ -11,7 +11,7 @@ use quorate::{
 use super::{
     members::Members,
     record::{SNAPSHOT_SOON, grant, pack, run, write_until_purged},
-    release::{Release, USERS},
+    release::{Release, USERS, test_releases},
 };
 use crate::support::{SOON, cli, eventually};
 
@@ -122,9 +122,8 @@ async fn assert_has_the_users(members: &mut Members, release: &Release) -> Clien
     root
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn users_locks_and_countdowns_are_kept() {
-    for release in Release::all().into_iter().filter(Release::has_users) {
+async fn users_locks_and_countdowns_are_kept(releases: Vec<Release>) {
+    for release in releases.into_iter().filter(Release::has_users) {
         let mut members = Members::of(&release, USERS);
         fs::remove_dir_all(members.data_dir(1).join("state")).unwrap();
         let root = assert_has_the_users(&mut members, &release).await;
@@ -137,9 +136,8 @@ async fn users_locks_and_countdowns_are_kept() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn users_are_restored_from_a_backup() {
-    for release in Release::all().into_iter().filter(Release::has_users) {
+async fn users_are_restored_from_a_backup(releases: Vec<Release>) {
+    for release in releases.into_iter().filter(Release::has_users) {
         let mut members = Members::new(cli::binary(), USERS, tempfile::tempdir().unwrap());
         let mut restore = members.command("restore", 1);
         restore.arg(release.file(BACKUP));
@@ -147,3 +145,5 @@ async fn users_are_restored_from_a_backup() {
         assert_has_the_users(&mut members, &release).await;
     }
 }
+
+test_releases!(users_locks_and_countdowns_are_kept, users_are_restored_from_a_backup);

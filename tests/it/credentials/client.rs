@@ -54,6 +54,7 @@ async fn next_value(watch: &mut WatchStream) -> Result<Vec<u8>, Error> {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_watches_leases_and_locks_outlast_every_end_of_a_token() {
     let cluster = start(Duration::from_secs(300)).await;
@@ -92,6 +93,7 @@ async fn calls_watches_leases_and_locks_outlast_every_end_of_a_token() {
     assert_eq!(refusal(pipelined.get("app/1").await), Some(Refusal::PermissionDenied));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_password_outlasts_a_token_that_was_handed_on() {
     let cluster = start(Duration::from_secs(2)).await;
@@ -113,6 +115,7 @@ async fn a_password_outlasts_a_token_that_was_handed_on() {
     client.put("app/a", "1").await.unwrap();
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_pipeline_does_not_keep_an_expired_token_working() {
     let cluster = start(Duration::from_secs(2)).await;
@@ -141,6 +144,7 @@ async fn an_open_pipeline_does_not_keep_an_expired_token_working() {
     assert_eq!(refusal(pipelined.get("app/a").await), Some(Refusal::InvalidToken));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_knows_its_user_and_follows_its_own_change_of_password() {
     let cluster = start(Duration::from_secs(300)).await;
@@ -161,6 +165,7 @@ async fn a_client_knows_its_user_and_follows_its_own_change_of_password() {
     assert_eq!(refusal(cluster.client().watch("app/a").await), Some(Refusal::NoCredentials));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_goes_on_after_its_user_is_deleted_and_added_again() {
     let cluster = start(Duration::from_secs(300)).await;

@@ -45,6 +45,7 @@ async fn start() -> Cluster {
     cluster
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn users_and_roles_are_administered_and_refusals_have_their_exit_codes() {
     let cluster = start().await;
@@ -78,6 +79,7 @@ async fn users_and_roles_are_administered_and_refusals_have_their_exit_codes() {
     run(APP, "get app/a").expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_password_has_several_ways_in_and_none_out_to_a_child() {
     let cluster = start().await;
@@ -110,6 +112,7 @@ fn hold(cluster: &Cluster, variables: &[(&str, &str)], line: &str, script: &str)
     cli::finish(lock)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_holder_whose_password_is_replaced_learns_why_it_has_lost_its_lock() {
     let cluster = start().await;
@@ -118,6 +121,7 @@ async fn a_holder_whose_password_is_replaced_learns_why_it_has_lost_its_lock() {
     assert!(done.stderr.contains("could not be renewed") && done.stderr.contains("password"), "{done:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_job_and_the_lock_of_a_deleted_user_end_at_once() {
     needs::require!(tool("curl"));
@@ -129,6 +133,7 @@ async fn the_job_and_the_lock_of_a_deleted_user_end_at_once() {
 }
 
 /// The lock lasts an hour, so it is free afterwards only if the holder could release it with the new secret.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_holder_reads_its_new_password_or_token_from_the_file() {
     let cluster = start().await;
@@ -149,6 +154,7 @@ async fn a_holder_reads_its_new_password_or_token_from_the_file() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn declaring_a_user_again_voids_its_tokens_only_if_the_password_differs() {
     let cluster = start().await;
@@ -164,6 +170,7 @@ async fn declaring_a_user_again_voids_its_tokens_only_if_the_password_differs() 
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn root_sees_and_revokes_leases_by_owner() {
     let cluster = start().await;

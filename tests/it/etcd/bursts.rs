@@ -65,6 +65,7 @@ async fn assert_bursts_make_progress(cluster: &Cluster, address: &str) -> Result
     Ok(())
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_burst_makes_progress_behind_haproxy() {
     needs::require!(tool("haproxy"));
@@ -89,6 +90,7 @@ async fn a_burst_makes_progress_behind_haproxy() {
     assert_bursts_make_progress(&cluster, &address).await.expect("no call fails");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_burst_makes_progress_across_a_distance() -> Result<(), Error> {
     let cluster = small_member().await;
@@ -96,6 +98,7 @@ async fn a_burst_makes_progress_across_a_distance() -> Result<(), Error> {
     assert_bursts_make_progress(&cluster, link.client_addr(1).expect("a proxy")).await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_small_call_overtakes_an_upload_of_its_own_client() -> Result<(), Error> {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

@@ -36,6 +36,7 @@ fn get() -> pb::RangeRequest {
 }
 
 /// The writes of followers must also pass the leader's limit.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn bursts_beyond_the_concurrency_limits_wait_on_every_member() {
     let flags = ["--inflight-writes-max", "2", "--inflight-reads-max", "2", "--election-timeout-max", "3s"];
@@ -52,6 +53,7 @@ async fn bursts_beyond_the_concurrency_limits_wait_on_every_member() {
     assert_eq!(read.expect("a read").kv.expect("the key").version, 90, "each put is applied once");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_burst_of_native_calls_on_one_connection_waits_too() {
     let (_cluster, caller) = member("--inflight-writes-max 1100").await;
@@ -60,6 +62,7 @@ async fn a_burst_of_native_calls_on_one_connection_waits_too() {
     try_join_all(puts).await.expect("no call is refused");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn new_calls_are_accepted_while_answers_wait_for_memory() {
     let (cluster, caller) = member("--client-bytes-max 16MiB --default-timeout 60s").await;
@@ -89,6 +92,7 @@ async fn new_calls_are_accepted_while_answers_wait_for_memory() {
     try_join_all(answers.into_iter().map(read)).await.expect("no call is reset");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_burst_of_large_json_requests_waits_for_memory() {
     let (cluster, _) = member("--client-bytes-max 16MiB --default-timeout 60s").await;
@@ -112,6 +116,7 @@ async fn a_burst_of_large_json_requests_waits_for_memory() {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_gets_no_memory_is_refused_in_etcds_words() {
     let (_cluster, caller) = member("--client-bytes-max 16MiB").await;
@@ -134,6 +139,7 @@ struct PaddedLock {
 }
 
 /// Regression: jetcd opens a stream for each watch, and all its calls hung after 1,024 of them.
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_streams_end_in_an_error_and_leave_room_for_other_calls() {
     let (_cluster, caller) = member("--client-bytes-max 36MiB").await;
@@ -147,6 +153,7 @@ async fn watch_streams_end_in_an_error_and_leave_room_for_other_calls() {
     caller.call("/v3lockpb.Lock/Lock", LockRequest { name: "job".into(), lease: 0 }).await.expect("a lock");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_size_settings_apply_to_grpc_and_the_gateway() {
     let (cluster, caller) = member("--request-bytes-max 4MiB --value-bytes-max 3MiB").await;
@@ -159,6 +166,7 @@ async fn the_size_settings_apply_to_grpc_and_the_gateway() {
     assert_eq!(status, 200, "{text}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_cannot_be_replicated_stays_out_of_the_log() {
     let mut spec = Spec { members: 2, ..Spec::stable_leader() };
@@ -173,6 +181,7 @@ async fn a_write_that_cannot_be_replicated_stays_out_of_the_log() {
     caller.call(PUT, put(1)).await.expect("the next write");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_can_fill_all_three_lists_at_the_limit_that_lnd_needs() {
     let (_cluster, caller) = member("--txn-ops-max 16384").await;
@@ -185,6 +194,7 @@ async fn a_transaction_can_fill_all_three_lists_at_the_limit_that_lnd_needs() {
     caller.call("/etcdserverpb.KV/Txn", txn).await.expect("a transaction");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_paused_client_does_not_delay_a_shutdown() {
     let (mut cluster, _) = member("--shutdown-timeout 10s").await;

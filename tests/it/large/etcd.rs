@@ -66,6 +66,7 @@ fn pair(kv: &mvccpb::KeyValue) -> (&Bytes, &Bytes) {
     (&kv.key, &kv.value)
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_of_any_size_are_served_together_in_any_order_and_form() {
     let cluster = filled(1).await;
@@ -92,6 +93,7 @@ async fn lists_of_any_size_are_served_together_in_any_order_and_form() {
     assert!(refused.message().contains("the limit on an answer is"), "{refused}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_reads_and_deletes_a_large_directory_and_a_watch_gets_every_event() {
     let cluster = filled(3).await;
@@ -137,6 +139,7 @@ async fn a_transaction_reads_and_deletes_a_large_directory_and_a_watch_gets_ever
     assert_is_directory(events.iter().map(|event| pair(event.prev_kv.as_ref().unwrap())));
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn long_keys_and_nested_transactions_are_taken_as_by_etcd() {
     let cluster = embedded::start(1).await.unwrap();
@@ -156,6 +159,7 @@ async fn long_keys_and_nested_transactions_are_taken_as_by_etcd() {
     etcd.txn(vec![deep]).await.unwrap();
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_serializable_transaction_is_read_without_a_quorum() {
     let cluster =

@@ -1,4 +1,4 @@
-//! Requests that etcd serves with its default settings, however much data they touch. `make large` measures them
+//! Requests that etcd serves with its default settings, however much data they touch. `make bench NAME=large` measures them
 //! with a million keys.
 
 mod etcd;

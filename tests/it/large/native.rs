@@ -25,17 +25,20 @@ async fn delete_with_previous_pairs(store: &(impl KvApi + WatchApi)) {
     assert_is_directory(events.iter().map(|event| (&event.kv.key, &event.prev_kv.as_ref().unwrap().value)));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_deletes_a_large_directory_in_one_revision() {
     delete_with_previous_pairs(&filled(1).await.client()).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_embedded_follower_deletes_a_large_directory_in_one_revision() {
     let cluster = filled(3).await;
     delete_with_previous_pairs(&follower(&cluster).await).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_that_arrive_together_wait_for_memory() {
     let cluster = filled(1).await;
@@ -49,6 +52,7 @@ async fn lists_that_arrive_together_wait_for_memory() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_only_reads_adds_nothing_to_the_log() {
     let cluster = embedded::start(1).await.unwrap();

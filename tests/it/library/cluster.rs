@@ -100,6 +100,7 @@ fn crowd_this_thread() -> DropGuard {
     over.drop_guard()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn on_a_busy_machine_a_leader_outlasts_a_stall_of_a_second() -> Result<(), Error> {
     let mut crowd = Some(crowd_this_thread());

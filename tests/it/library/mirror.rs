@@ -30,6 +30,7 @@ async fn copies_a_large_prefix_and_whole_transactions(store: impl Store) -> Resu
     store.txn().then(Op::delete("flags/new")).then(Op::put("flags/0", "")).await.map(drop)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_mirror_is_the_whole_prefix_at_one_revision() -> Result<(), Error> {
     let cluster = start(1).await?;
@@ -40,6 +41,7 @@ async fn a_mirror_is_the_whole_prefix_at_one_revision() -> Result<(), Error> {
     copies_a_large_prefix_and_whole_transactions(embedded::client(&cluster)).await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_mirror_ends_at_its_memory_limit_and_keeps_the_last_whole_copy() -> Result<(), Error> {
     let cluster = start(1).await?;
@@ -53,6 +55,7 @@ async fn a_mirror_ends_at_its_memory_limit_and_keeps_the_last_whole_copy() -> Re
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_mirror_says_that_it_is_cut_off_and_outlasts_a_compaction() -> Result<(), Error> {
     let cluster = start(3).await?;
@@ -84,6 +87,7 @@ async fn syncs_with_every_write(store: impl Store, other: &Node) -> Result<(), E
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn sync_returns_every_acknowledged_write_without_waiting_for_a_regular_report() -> Result<(), Error> {
     let members = Members::on_idle_time(|config| {
@@ -96,12 +100,14 @@ async fn sync_returns_every_acknowledged_write_without_waiting_for_a_regular_rep
 }
 
 /// `tests/sim/round_trips.rs` bounds the time of a client's sync.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn sync_returns_every_acknowledged_write_to_a_client() -> Result<(), Error> {
     let cluster = embedded::start(3).await?;
     syncs_with_every_write(embedded::client(&cluster), &cluster.leader().await?).await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mirror_opens_although_the_log_ends_with_a_write_that_no_quorum_has() -> Result<(), Error> {
     let mut cluster = start(3).await?;
@@ -120,6 +126,7 @@ async fn a_mirror_opens_although_the_log_ends_with_a_write_that_no_quorum_has() 
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mirror_opens_from_the_disk_without_a_quorum_and_catches_up_later() -> Result<(), Error> {
     let mut cluster = start(3).await?;

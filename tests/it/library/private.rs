@@ -70,6 +70,7 @@ async fn another_cluster_can_use_the_address_of_a_private_member() {
     other.shutdown().await.unwrap();
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn its_own_user_grows_a_private_member_which_then_acts_like_any_other() {
     let dir = tempfile::tempdir().unwrap();

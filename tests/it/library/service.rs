@@ -7,6 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::{SOON, cli::Running, eventually, http, ports};
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn the_example_recovers_from_a_full_outage_and_hands_over_on_sigterm() {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate")).with_file_name("examples/service");

@@ -58,6 +58,7 @@ async fn assert_alive(node: &Node, keys: &[(String, LeaseId)]) -> Result<(), Err
 }
 
 /// The delays span the leader's interval between two expiries, so puts arrive before, during and after one.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_put_on_a_vacated_lease_is_refused_or_lives_for_the_time_to_live() -> Result<(), Error> {
     let mut cluster = embedded::start(3).await?;

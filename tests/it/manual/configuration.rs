@@ -21,6 +21,7 @@ const PAGE: &str = "docs/configuration.md";
 const DERIVED: [&str; 4] =
     ["index_bytes_max", "value_cache_bytes", "limits.client_bytes_max", "limits.value_bytes_max"];
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_key_has_its_flag_and_variable() {
     let options = options_of_serve();
@@ -32,6 +33,7 @@ fn every_key_has_its_flag_and_variable() {
 }
 
 /// The limits have their table in docs/limits.md.
+#[test_tag::tag(slow)]
 #[test]
 fn every_key_has_its_default() {
     let mut defaults = settings::defaults();
@@ -41,6 +43,7 @@ fn every_key_has_its_default() {
     }));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_help_has_the_defaults_of_the_code() {
     let options = options_of_serve();
@@ -59,6 +62,7 @@ fn the_help_has_the_defaults_of_the_code() {
     report(findings.collect());
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_help_has_the_formulas_of_the_defaults_that_follow_the_memory() {
     const MIB: u64 = 1 << 20;
@@ -80,6 +84,7 @@ fn the_help_has_the_formulas_of_the_defaults_that_follow_the_memory() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_other_option_of_serve_has_its_variable_and_default() {
     let (keys, mut options) = (settings::defaults(), options_of_serve());
@@ -87,11 +92,13 @@ fn every_other_option_of_serve_has_its_variable_and_default() {
     report(Table::read(PAGE, "option of `serve`").compare(&options, check_option));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_client_option_has_its_variable_and_default() {
     report(Table::read(PAGE, "client option").compare(&options(&Cli::command()), check_option));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_example_is_a_valid_configuration() {
     let page = std::fs::read_to_string(root().join(PAGE)).expect("the page");
@@ -100,6 +107,7 @@ fn the_example_is_a_valid_configuration() {
     assert_eq!(config.validate(), Ok(()));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn copying_a_default_changes_nothing() {
     let unchanged = printed_config(&[], &[]);
@@ -119,6 +127,7 @@ fn copying_a_default_changes_nothing() {
 }
 
 /// These are the settings from which `serve` derives others.
+#[test_tag::tag(slow)]
 #[test]
 fn copying_all_other_defaults_beside_a_chosen_setting_changes_nothing() {
     let defaults = copied_defaults();

@@ -43,6 +43,7 @@ fn first_field(expression: &str) -> Option<Quantity> {
     fields.split(',').find_map(|field| evaluate(field.split_once(": ")?.1.trim()))
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn simple_expressions_are_evaluated() {
     let source = "const KEYS_MAX: u64 = 10_000;\npub const BYTES: usize =\n    3 * 2 << 10;\n\

@@ -43,6 +43,7 @@ const SOURCES: [&str; 4] =
 const REFUSALS: [&str; 2] = ["Error::Overloaded {", "Rejection::TooMany {"];
 const BEFORE_NAME: [&str; 3] = ["what: \"", "what = \"", "check_below(\""];
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_configurable_limit_has_its_default() {
     let (table, mut defaults) = (Table::read(PAGE, "setting"), settings::defaults());
@@ -52,6 +53,7 @@ fn every_configurable_limit_has_its_default() {
     }));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_fixed_limit_has_the_value_of_its_constant() {
     let with_error = Table::read(PAGE, "limit");
@@ -61,6 +63,7 @@ fn every_fixed_limit_has_the_value_of_its_constant() {
     report(rows.filter_map(check_value).collect());
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_fixed_limit_causes_an_error_or_needs_planning() {
     let mut findings: Vec<String> = Vec::new();
@@ -79,6 +82,7 @@ fn every_fixed_limit_causes_an_error_or_needs_planning() {
     report(findings);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_limit_of_too_large_has_a_row() {
     let (settings, fixed) = (Table::read(PAGE, "setting"), Table::read(PAGE, "limit"));
@@ -94,6 +98,7 @@ fn every_limit_of_too_large_has_a_row() {
 }
 
 /// These names have no type, so they are looked up in the code.
+#[test_tag::tag(slow)]
 #[test]
 fn every_limit_of_overloaded_is_on_the_page() {
     let page = fs::read_to_string(root().join(PAGE)).expect("the page");
@@ -105,6 +110,7 @@ fn every_limit_of_overloaded_is_on_the_page() {
     report(names.into_iter().filter(|name| !page.contains(&format!("`{name}`"))).map(missing).collect());
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_name_on_the_page_is_in_the_code() {
     let (table, code) = (Table::read(PAGE, "limit"), sources().collect::<String>());

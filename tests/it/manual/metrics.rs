@@ -26,6 +26,7 @@ struct Metric {
 
 type Metrics = BTreeMap<String, Metric>;
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn every_metric_has_its_type_labels_and_unit() {
     let metrics = all_metrics().await;

@@ -38,6 +38,7 @@ impl fmt::Display for Quantity {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn spellings_of_one_value_are_equal() {
     for text in ["1.5 MiB", "`1536KiB`", "1,572,864 bytes", "1572864"] {

@@ -137,22 +137,26 @@ pub async fn follow(tutorial: &str) {
     eventually("the tutorial stops its processes", SOON, async || leftover().map_or(Ok(()), Err)).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_local_cluster() {
     follow("docs/tutorials/local-cluster.md").await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn locks_and_leader_election() {
     needs::require!(tool("curl"));
     follow("docs/tutorials/locks-and-elections.md").await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_jepsen_style_check() {
     follow("docs/tutorials/jepsen-check.md").await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn the_grpc_api_with_grpcurl() {
     needs::require!(tool("grpcurl"), tool("jq"));

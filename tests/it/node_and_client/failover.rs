@@ -12,6 +12,7 @@ use crate::support::{
     idle_time, ports,
 };
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_watch_that_reaches_no_member_fails_in_the_call_and_names_the_cause() -> Result<(), Error> {
     idle_time::start();
@@ -21,6 +22,7 @@ async fn a_watch_that_reaches_no_member_fails_in_the_call_and_names_the_cause() 
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_watch_starts_on_another_member_if_that_of_the_shared_stream_is_frozen() -> Result<(), Error> {
     let cluster = Cluster::three().await;
@@ -35,6 +37,7 @@ async fn a_watch_starts_on_another_member_if_that_of_the_shared_stream_is_frozen
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_stream_of_pairs_continues_at_its_revision_after_its_member_was_killed() -> Result<(), Error> {
     let mut cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

@@ -46,6 +46,7 @@ fn through_tunnel(exit: &str, near: &Cluster) -> (Client, Arc<Tunnel>) {
     (client.build().unwrap(), tunnel)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn another_cluster_at_the_advertised_addresses_serves_nothing() {
     let (far, near) = (Cluster::start(Spec::stable_leader()).await, one_member().await);
@@ -58,6 +59,7 @@ async fn another_cluster_at_the_advertised_addresses_serves_nothing() {
     assert_eq!(connect(&near).get("who").await.unwrap().value(), None);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_endpoint_that_moves_to_another_cluster_takes_no_write() {
     let (mut far, near) = (one_member().await, one_member().await);
@@ -73,6 +75,7 @@ async fn an_endpoint_that_moves_to_another_cluster_takes_no_write() {
     assert_eq!(connect(&near).get("who").await.unwrap().value(), None);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_client_does_not_begin_with_a_member_that_is_cut_off() {
     let cluster = quorate::testing::Cluster::start(3).await.unwrap();
@@ -108,6 +111,7 @@ impl Net for Recording {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn keep_alives_do_not_keep_calling_a_member_that_is_down() {
     let (mut cluster, net) = (Cluster::start(Spec::stable_leader()).await, Arc::new(Recording::default()));
@@ -130,6 +134,7 @@ async fn keep_alives_do_not_keep_calling_a_member_that_is_down() {
     assert!(!net.0.lock().unwrap().iter().any(|addr| addr == cluster.client_addr(follower)));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_member_refuses_a_call_for_another_cluster() {
     let cluster = one_member().await;
@@ -140,6 +145,7 @@ async fn a_member_refuses_a_call_for_another_cluster() {
     cluster.cli(&["get", "who"]).expect(1);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn joining_through_a_client_port_names_the_mistake() {
     let mut cluster = one_member().await;

@@ -43,6 +43,7 @@ async fn acknowledged_put(node: &NodeClient, prefix: &str) {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_member_serves_every_level_that_it_can_guarantee() {
     let cluster = Cluster::start(Spec::default().with_pool()).await;
@@ -76,6 +77,7 @@ async fn every_member_serves_every_level_that_it_can_guarantee() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_and_writes_continue_with_one_member_dead() {
     let mut cluster = Cluster::three().await;
@@ -97,6 +99,7 @@ async fn reads_and_writes_continue_with_one_member_dead() {
     acknowledged.verify(&cluster, "one-dead/").await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_survivor_refuses_everything_that_needs_a_quorum() {
     let mut cluster = Cluster::start(Spec::without_timeouts()).await;
@@ -137,6 +140,7 @@ async fn a_single_survivor_refuses_everything_that_needs_a_quorum() {
     assert!(matches!(error, Error::TooStale { want, .. } if want == age), "{error:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_staleness_bound_of_a_single_survivor_grows_with_time() {
     let mut cluster = Cluster::three().await;
@@ -161,6 +165,7 @@ async fn the_staleness_bound_of_a_single_survivor_grows_with_time() {
     assert!(second > first && second >= Some(lower), "{first:?}, then {second:?} after {lower:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partitioned_leader_refuses_everything_that_needs_a_quorum() {
     let cluster = Cluster::start(Spec { proxied: true, ..Spec::default() }).await;
@@ -192,6 +197,7 @@ async fn a_partitioned_leader_refuses_everything_that_needs_a_quorum() {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_without_a_quorum_refuses_linearizable_reads_at_once() {
     let mut cluster = Cluster::start(Spec::without_timeouts()).await;
@@ -213,6 +219,7 @@ async fn a_leader_without_a_quorum_refuses_linearizable_reads_at_once() {
     node.get("k", Level::Eventual).await.expect("an eventual read needs no quorum");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_without_a_quorum_does_not_confirm_a_transfer_to_itself() {
     let mut cluster = Cluster::three().await;
@@ -223,6 +230,7 @@ async fn a_leader_without_a_quorum_does_not_confirm_a_transfer_to_itself() {
     cluster.cli_at(1, &["transfer-leader", "1", "--timeout", "2s"]).expect(3);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_status_of_a_lone_follower_shows_the_outage() {
     let mut cluster = Cluster::three().await;
@@ -238,6 +246,7 @@ async fn the_status_of_a_lone_follower_shows_the_outage() {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_reports_its_own_log_index_from_every_member() {
     let cluster = Cluster::three().await;
@@ -249,6 +258,7 @@ async fn a_write_reports_its_own_log_index_from_every_member() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_receives_no_acknowledgements_serves_no_writes_or_strong_reads() {
     let cluster = Cluster::start(Spec { proxied: true, ..Spec::default() }).await;
@@ -266,6 +276,7 @@ async fn a_leader_that_receives_no_acknowledgements_serves_no_writes_or_strong_r
     acknowledged_put(&cluster.node(others[0]), "healed").await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resumed_leader_does_not_serve_reads_from_its_old_lease() {
     let cluster = Cluster::start(Spec::default().with_pool()).await;
@@ -286,6 +297,7 @@ async fn a_resumed_leader_does_not_serve_reads_from_its_old_lease() {
     cluster.wait_ready(old).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_restart_loses_no_acknowledged_write() {
     let mut cluster = Cluster::start(Spec::default().with_pool()).await;
@@ -301,6 +313,7 @@ async fn a_rolling_restart_loses_no_acknowledged_write() {
     acknowledged.verify(&cluster, "rolling/").await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_links_delay_quorum_reads_but_not_local_ones() {
     let cluster = Cluster::start(Spec { proxied: true, ..Spec::default() }).await;

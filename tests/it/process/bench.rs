@@ -46,6 +46,7 @@ fn assert_sane(report: &Value) {
     assert!(number(report, "client_cpu_us_per_op") > 0.0, "{report}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_workload_is_measured_without_an_error() {
     let cluster = Cluster::three().await;
@@ -83,6 +84,7 @@ async fn every_workload_is_measured_without_an_error() {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_locks_renewals_and_watches_go_through_followers_in_etcds_api() {
     let cluster = Cluster::three().await;
@@ -103,6 +105,7 @@ async fn writes_locks_renewals_and_watches_go_through_followers_in_etcds_api() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_heading_names_the_level_and_the_route() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -111,6 +114,7 @@ async fn the_heading_names_the_level_and_the_route() {
     assert!(text.stdout.starts_with("get, eventual, route 1, 2 clients"), "{text:?}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_number_of_locks_is_reported_and_limited_to_that_of_the_clients() {
     let cluster = Cluster::three().await;
@@ -132,6 +136,7 @@ async fn the_number_of_locks_is_reported_and_limited_to_that_of_the_clients() {
     assert!(refused.stderr.contains("--locks 5 is more than --clients 4"), "{refused:?}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn errors_are_counted_and_do_not_stop_the_run() {
     let mut cluster = Cluster::three().await;
@@ -157,6 +162,7 @@ async fn errors_are_counted_and_do_not_stop_the_run() {
     cli::run(&["--endpoints", dead, "bench", "get", "--duration", "300ms"]).expect(3);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_loop_run_sustains_its_target_rate() {
     let cluster = Cluster::three().await;
@@ -166,6 +172,7 @@ async fn an_open_loop_run_sustains_its_target_rate() {
     assert!((250.0..=300.0).contains(&(done + behind)) && behind < 50.0, "{report}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_noop_server_is_measured_for_comparison() {
     let cluster = Cluster::three().await;
@@ -189,6 +196,7 @@ async fn a_noop_server_is_measured_for_comparison() {
     assert!(page.starts_with("<!doctype html>") && page.matches("<polyline").count() == 2, "{page}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn invalid_options_are_refused_with_a_reason() {
     for (line, why) in [

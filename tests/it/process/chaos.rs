@@ -16,11 +16,13 @@ use crate::support::{
 /// The number of rounds between checks of all members' data. A check also follows the last round.
 const ROUNDS_BETWEEN_CHECKS: usize = 10;
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn no_acknowledged_write_is_lost_with_the_wal_log() {
     rounds_of_kills("wal").await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn no_acknowledged_write_is_lost_with_the_sled_log() {
     rounds_of_kills("sled").await;
@@ -63,6 +65,7 @@ fn kill_some(cluster: &mut Cluster, random: &mut StdRng) -> usize {
     victims.len()
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn the_log_on_sled_loses_no_write_when_the_power_fails() {
     needs::require!(probed("root and loop devices", "losetup --find && test -w /dev/loop-control"));

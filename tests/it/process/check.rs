@@ -17,6 +17,7 @@ fn check(name: &str, options: &[&str]) -> Done {
     cli::run(&[&["check", path.to_str().expect("UTF-8")], options].concat())
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn exit_codes_and_json_match_the_documentation() {
     let good = check("stale-read-good.jsonl", &["-o", "json"]).expect(0).json();
@@ -31,6 +32,7 @@ fn exit_codes_and_json_match_the_documentation() {
     assert!(witness.iter().all(|row| row["f"] == "acquire" && row["why"].is_string()), "{witness:?}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_text_output_shows_the_violation_and_its_operations() {
     let output = check("write-skew.edn", &[]).expect(1).stdout;
@@ -42,6 +44,7 @@ fn the_text_output_shows_the_violation_and_its_operations() {
     assert!(output.starts_with("ok: ") && output.lines().count() < 10, "{output}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_pass_prints_its_verdict_and_what_was_not_checked_and_the_rest_needs_an_option() {
     let file = tempfile::NamedTempFile::new().expect("a file");
@@ -74,6 +77,7 @@ fn a_pass_prints_its_verdict_and_what_was_not_checked_and_the_rest_needs_an_opti
     );
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_pass_says_which_reads_it_took_on_trust() {
     let file = tempfile::NamedTempFile::new().expect("a file");
@@ -86,6 +90,7 @@ fn a_pass_says_which_reads_it_took_on_trust() {
     assert!(output.contains("so any value passes: \"b\"") && !output.contains("nanoseconds"), "{output}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_guarantee_has_one_status() {
     // These transactions overlap, so none counts as a chance to fail.
@@ -102,6 +107,7 @@ fn a_guarantee_has_one_status() {
     assert_eq!(output.matches("fencing").count(), 1, "{output}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn transactions_are_judged_by_the_chosen_standard() {
     let standards = ["read-committed", "snapshot-isolation", "serializable", "strict-serializable"];
@@ -126,6 +132,7 @@ fn transactions_are_judged_by_the_chosen_standard() {
     check("write-skew.edn", &["--standard", "repeatable-read"]).expect(2);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_standard_that_a_history_records_is_the_default() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -144,6 +151,7 @@ fn the_standard_that_a_history_records_is_the_default() {
     assert!(cli::run(&["check", &file]).expect(3).stderr.contains("one of read-committed, "));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_pass_under_a_weak_standard_says_what_it_allowed() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -163,6 +171,7 @@ fn a_pass_under_a_weak_standard_says_what_it_allowed() {
     assert!(output.contains("--standard had no effect"), "{output}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_lost_commit_comes_first_but_only_a_final_read_proves_it() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -192,6 +201,7 @@ fn a_lost_commit_comes_first_but_only_a_final_read_proves_it() {
     assert_eq!(stale["allowed"][1]["anomaly"], "G-single-realtime");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_error_for_an_invalid_history_gives_the_line_and_column() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -206,6 +216,7 @@ fn the_error_for_an_invalid_history_gives_the_line_and_column() {
     check("mutex.edn", &["--timeout", "1s"]).expect(2);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_report_and_exports_are_written() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -236,6 +247,7 @@ fn check_text(dir: &Path, name: &str, text: impl AsRef<[u8]>) -> Done {
     cli::run(&["check", "-o", "json", file.to_str().expect("UTF-8")])
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_run_that_proves_nothing_is_void() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -263,6 +275,7 @@ fn a_run_that_proves_nothing_is_void() {
     assert!(text.starts_with("void: the history proves too little: no other tier found anything"), "{text}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_guarantee_that_cannot_be_checked_is_unknown() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -277,6 +290,7 @@ fn a_guarantee_that_cannot_be_checked_is_unknown() {
     assert_eq!(output.expect(2).json()["tiers"]["levels"]["verdict"], "unknown");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn boms_crlf_and_arbitrary_file_names_are_accepted() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -295,6 +309,7 @@ fn boms_crlf_and_arbitrary_file_names_are_accepted() {
     assert!(refused.contains("the gzip archive is damaged or incomplete"), "{refused}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_flags_that_the_messages_suggest_lead_to_a_verdict() {
     let dir = tempfile::tempdir().expect("a directory");

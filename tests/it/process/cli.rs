@@ -41,6 +41,7 @@ fn error_of(done: &Done) -> Value {
     json["error"].clone()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn json_answers_have_the_documented_fields() {
     let cluster = Cluster::three().await;
@@ -66,6 +67,7 @@ async fn json_answers_have_the_documented_fields() {
 }
 
 /// Many JSON parsers represent numbers as doubles, and so round integers above 2^53.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn lease_ids_survive_json_parsers_that_round_numbers() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -81,6 +83,7 @@ async fn lease_ids_survive_json_parsers_that_round_numbers() {
     cluster.cli(&["txn", "--json", &txn.to_string()]).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_get_without_a_limit_prints_every_key_or_fails() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -101,6 +104,7 @@ async fn a_get_without_a_limit_prints_every_key_or_fails() {
     assert!(get(&["--sort-by", "mod"]).expect(2).stderr.contains("set a limit"));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_truncated_response_is_marked_as_such() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -126,6 +130,7 @@ async fn a_truncated_response_is_marked_as_such() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn status_lists_reachable_and_unreachable_members() {
     let mut cluster = Cluster::three().await;
@@ -146,6 +151,7 @@ async fn status_lists_reachable_and_unreachable_members() {
     assert_eq!(dead[0]["endpoint"], cluster.client_addr(3));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn status_reports_the_latency_of_each_stage() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -167,6 +173,7 @@ async fn status_reports_the_latency_of_each_stage() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn exit_codes_distinguish_not_found_usage_and_failure() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -183,6 +190,7 @@ async fn exit_codes_distinguish_not_found_usage_and_failure() {
     cluster.cli(&["get", "k", "--revision", "1000"]).expect(3);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failure_prints_one_line_and_one_json_object() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -197,6 +205,7 @@ async fn a_failure_prints_one_line_and_one_json_object() {
     assert_eq!(error["maybe_committed"], false, "an unsent request cannot have committed: {error}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_usage_error_prints_one_line_and_one_json_object() {
     let typo = cli::run(&["gett", "k", "-o", "json"]).expect(2);
@@ -211,6 +220,7 @@ fn a_usage_error_prints_one_line_and_one_json_object() {
     cli::run(&["get", "k", "--timeout", "0s"]).expect(2);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn endpoints_from_different_clusters_are_refused() {
     let one = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -222,6 +232,7 @@ async fn endpoints_from_different_clusters_are_refused() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_binary_value_is_printed_in_base64() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -236,6 +247,7 @@ async fn a_binary_value_is_printed_in_base64() {
     assert_eq!((&kv["key"], &kv["value_base64"], kv.get("value")), (&json!("bytes"), &json!("/wD+"), None));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_echoes_the_request_id() {
     let cluster = Cluster::three().await;
@@ -245,6 +257,7 @@ async fn a_follower_echoes_the_request_id() {
     assert_eq!(answer["header"]["request_id"], "find-me-in-the-logs");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn manual_pages_show_the_public_commands_with_the_options_that_they_accept() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -5,6 +5,7 @@ use crate::support::{
     cluster::{Cluster, Spec},
 };
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_never_uses_an_endpoint_of_another_cluster() {
     let alone = || Cluster::start(Spec { members: 1, ..Spec::default() });

@@ -128,6 +128,7 @@ fn put(key: &str, mod_revision: u64, value: &str) -> Value {
     json!({"key": key, "mod_revision": mod_revision, "change": {"put": {"value": value, "lease": 0}}})
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_foreign_or_tokenless_request_changes_and_reveals_nothing() {
     let (cluster, client) = one_member().await;
@@ -161,6 +162,7 @@ async fn a_foreign_or_tokenless_request_changes_and_reveals_nothing() {
     assert_eq!(console.write(&edit), 200, "the same edit succeeds if it passes the guards");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn static_files_need_no_token_but_the_right_host() {
     let (cluster, _) = one_member().await;
@@ -178,6 +180,7 @@ async fn static_files_need_no_token_but_the_right_host() {
     assert!(taken.stderr.contains("change --listen"), "{}", taken.stderr);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_write_needs_the_option_and_the_current_revision() {
     let (cluster, client) = one_member().await;
@@ -192,6 +195,7 @@ async fn a_write_needs_the_option_and_the_current_revision() {
     assert_eq!(client.get("key").await.unwrap().value().unwrap()[..], *b"\xff\0");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restoration_follows_the_rules_of_undo() {
     let (cluster, client) = one_member().await;
@@ -235,6 +239,7 @@ async fn a_restoration_follows_the_rules_of_undo() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_listing_that_is_cut_continues_without_gaps_or_repeats() {
     let (cluster, client) = one_member().await;
@@ -258,6 +263,7 @@ async fn a_listing_that_is_cut_continues_without_gaps_or_repeats() {
     assert!(found == ["b/c/needle"] && requests > 1, "{found:?} after {requests} requests");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_sees_the_keys_that_its_roles_allow_and_no_others() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

@@ -17,6 +17,7 @@ fn row<'a>(report: &'a Value, name: &str) -> &'a Value {
     found.unwrap_or_else(|| panic!("no row `{name}`: {report}"))
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_is_cut_off_refuses_current_reads_and_serves_stale_ones() {
     let cluster = Cluster::start(Spec { proxied: true, ..Spec::stable_leader() }).await;
@@ -50,6 +51,7 @@ async fn a_leader_that_is_cut_off_refuses_current_reads_and_serves_stale_ones() 
     assert!(failed.stderr.contains("contrast needs a quorum"), "{failed:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_removes_only_its_own_key_also_after_an_interrupt() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -76,6 +78,7 @@ async fn a_run_removes_only_its_own_key_also_after_an_interrupt() {
     assert_eq!(keys(), "contrast/mine\n");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn with_tls_a_user_needs_only_one_prefix() {
     // The certificate of `cluster run` names the user admin, and a password takes precedence over it.

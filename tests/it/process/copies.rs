@@ -22,6 +22,7 @@ async fn with_copy() -> (Cluster, TempDir) {
     (cluster, copy)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_with_the_same_settings_refuses_to_start() {
     let (cluster, copy) = with_copy().await;
@@ -32,6 +33,7 @@ async fn a_copy_with_the_same_settings_refuses_to_start() {
     cluster.wait_all_ready().await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_copy_does_not_take_over_while_its_original_restarts() {
     let (mut cluster, copy) = with_copy().await;
@@ -46,6 +48,7 @@ async fn a_refused_copy_does_not_take_over_while_its_original_restarts() {
     cluster.wait_all_ready().await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outdated_member_list_does_not_confirm_a_move_back() {
     let mut cluster = Cluster::start(Spec::stable_leader()).await;
@@ -69,6 +72,7 @@ async fn an_outdated_member_list_does_not_confirm_a_move_back() {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_that_starts_during_a_partition_forms_no_quorum_and_exits_afterwards() {
     let ((cluster, copy), logs) = (with_copy().await, tempfile::tempdir().unwrap());
@@ -89,6 +93,7 @@ async fn a_copy_that_starts_during_a_partition_forms_no_quorum_and_exits_afterwa
     assert!(!cluster.cli(&["members"]).expect(0).stdout.contains(&peer));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_connection_does_not_show_that_a_voter_is_down() {
     let ((mut cluster, copy), logs) = (with_copy().await, tempfile::tempdir().unwrap());
@@ -103,6 +108,7 @@ async fn a_refused_connection_does_not_show_that_a_voter_is_down() {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_member_list_confirms_a_move_back_to_an_earlier_network() {
     let mut cluster = Cluster::three().await;

@@ -31,6 +31,7 @@ async fn write_and_delete(client: &Client, mib: usize) {
     client.compact(revision, CallOptions::default()).await.unwrap();
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn defragment_frees_the_space_of_each_member_while_it_takes_writes() {
     let mut cluster = Cluster::start(Spec::stable_leader()).await;
@@ -60,6 +61,7 @@ async fn defragment_frees_the_space_of_each_member_while_it_takes_writes() {
     assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_whose_files_are_mostly_waste_shrinks_them_by_itself() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -76,6 +78,7 @@ async fn a_member_whose_files_are_mostly_waste_shrinks_them_by_itself() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_stops_when_its_directory_or_its_log_disappears() {
     let mut cluster = Cluster::three().await;

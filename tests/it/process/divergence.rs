@@ -48,6 +48,7 @@ async fn reports_diverged(cluster: &Cluster, id: NodeId, members: usize) {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_a_wrong_value_stops_until_it_is_replaced() {
     let mut cluster = Cluster::start(Spec::stable_leader()).await;
@@ -73,6 +74,7 @@ async fn a_member_with_a_wrong_value_stops_until_it_is_replaced() {
     cluster.cli(&["hash"]).expect(0);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_write_is_reported_but_stops_no_member_without_a_majority() {
     let mut cluster = Cluster::start(Spec::stable_leader()).await;
@@ -122,6 +124,7 @@ fn is_marked_as_copy(cluster: &Cluster, id: NodeId) -> bool {
     fs::read_to_string(cluster.data_dir(id).join("identity.toml")).unwrap().contains("copied_at")
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_leader_and_its_copy_do_not_stop_the_member_with_the_right_data() {
     let mut cluster = Cluster::start(with_early_snapshots()).await;
@@ -144,6 +147,7 @@ async fn a_wrong_leader_and_its_copy_do_not_stop_the_member_with_the_right_data(
     assert_eq!(cluster.node(right).get("balance", Level::Eventual).await.unwrap().result.kvs[0].value, "150");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copied_state_becomes_a_witness_once_all_voters_have_confirmed_it() {
     let mut cluster = Cluster::start(with_early_snapshots()).await;
@@ -155,6 +159,7 @@ async fn a_copied_state_becomes_a_witness_once_all_voters_have_confirmed_it() {
     eventually("the copy is confirmed", SOON, is_cleared).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn hash_compares_the_others_if_one_member_lags_behind_a_compaction() {
     let dir = tempfile::tempdir().unwrap();

@@ -16,6 +16,7 @@ use crate::support::{
 
 /// To make the member hang, the test creates a FIFO at the path of a file that it reads first. Reading the
 /// FIFO blocks the member's only runtime thread.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_hung_member_exits_on_a_signal() {
     let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
@@ -47,6 +48,7 @@ int fsync(int file) { return access(getenv("BROKEN"), F_OK) ? 0 : (errno = EIO, 
 int fdatasync(int file) { return fsync(file); }
 "#;
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_fsync_ends_a_member_with_3() {
     needs::require!(tool("cc"));

@@ -139,11 +139,13 @@ async fn write(client: Client, key: String, times: u64, coverage: Arc<Coverage>)
     (key, writes)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_whose_connections_are_cut_are_applied_once() {
     count_writes_across_cuts(usize::MAX).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_whose_pipelines_are_cut_are_applied_once() {
     count_writes_across_cuts(0).await;
@@ -203,6 +205,7 @@ async fn count_writes_across_cuts(pipeline_above: usize) {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unknown_session_is_refused_and_the_client_replaces_a_revoked_one() {
     let cluster = Cluster::three().await;

@@ -19,6 +19,7 @@ fn has_failed_with(operation: &Operation, reason: &str) -> bool {
     matches!(&operation.outcome, Outcome::Fail(why) if why.contains(reason))
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn no_read_is_older_than_its_level_promises_while_leaders_are_isolated_paused_and_killed() {
     let (summary, _) = run("--script contrast --workload register --duration 24s --seed 4");
@@ -30,6 +31,7 @@ fn no_read_is_older_than_its_level_promises_while_leaders_are_isolated_paused_an
 }
 
 /// Some holders sleep until their lease has expired, and then write as if they still held the lock.
+#[test_tag::tag(long)]
 #[test]
 fn a_guarded_counter_is_exact_and_an_unguarded_one_loses_increments() {
     let (summary, operations) = run("--nemesis kill --workload lock --duration 30s --seed 1");
@@ -40,6 +42,7 @@ fn a_guarded_counter_is_exact_and_an_unguarded_one_loses_increments() {
 }
 
 /// A guest's role is granted and revoked in turn. The workers' role never changes.
+#[test_tag::tag(long)]
 #[test]
 fn a_revocation_holds_and_harms_nobody_else_while_members_are_killed() {
     let (summary, operations) =

@@ -86,6 +86,7 @@ async fn keep_alive_then_expire(client: Client, number: u64) {
     assert!(seen <= due, "lease {number} lived {:?} after its last keep-alive", seen - tried_until);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_expire_neither_early_nor_late_when_the_leader_is_killed() {
     let mut cluster = Cluster::start(Spec::default().with_pool()).await;
@@ -100,6 +101,7 @@ async fn leases_expire_neither_early_nor_late_when_the_leader_is_killed() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resumed_leader_does_not_expire_leases_that_were_kept_alive() {
     let cluster = Cluster::three().await;
@@ -128,6 +130,7 @@ async fn a_resumed_leader_does_not_expire_leases_that_were_kept_alive() {
 }
 
 /// The client makes no other calls, so only its keep-alives can find the new leader.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_survives_the_isolation_of_the_leader() {
     let cluster = Cluster::start(Spec { proxied: true, ..Spec::default() }).await;
@@ -175,6 +178,7 @@ impl Drop for KeepAlive {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn lease_keep_alive_survives_an_outage_and_stops_on_a_signal() {
     let mut cluster = Cluster::three().await;
@@ -229,6 +233,7 @@ async fn count(client: &Client) -> u64 {
     client.range_with(range, Level::Linearizable.into(), patient()).await.expect("a count").result.count
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn mass_lease_expiry_does_not_delay_writes() {
     let leases: u64 = setting("QUORATE_LEASES", 1_500);
@@ -264,6 +269,7 @@ async fn mass_lease_expiry_does_not_delay_writes() {
     );
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_registration_with_a_timeout_outlasts_a_slow_start() -> Result<(), quorate::Error> {
     let mut cluster = Cluster::prepare(Spec::default()).await;

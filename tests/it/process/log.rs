@@ -67,6 +67,7 @@ fn read(mut log: ChildStderr) -> thread::JoinHandle<String> {
     })
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_serves_while_its_log_is_not_read() {
     let mut member = Redirected::start("trace").await;
@@ -81,6 +82,7 @@ async fn a_member_serves_while_its_log_is_not_read() {
     assert!(log.contains("member has stopped"), "the last lines must be written");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_exits_even_if_its_log_is_not_read() {
     let mut member = Redirected::start("trace").await;
@@ -89,6 +91,7 @@ async fn a_member_exits_even_if_its_log_is_not_read() {
     assert_eq!(member.stop().await, Some(0));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_closed_outputs_still_starts_and_expires_leases() {
     let mut member = Redirected::start("info").await;
@@ -103,6 +106,7 @@ async fn a_member_with_closed_outputs_still_starts_and_expires_leases() {
     assert_eq!(member.stop().await, Some(0));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_serves_after_its_log_reaches_the_file_size_limit() {
     const LIMIT: u64 = 1 << 30;
@@ -129,6 +133,7 @@ async fn logged(cluster: &Cluster, from: usize, words: &[&str]) {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_loss_and_return_of_a_member_and_of_the_quorum_are_logged() {
     let mut cluster = Cluster::three().await;
@@ -142,6 +147,7 @@ async fn the_loss_and_return_of_a_member_and_of_the_quorum_are_logged() {
     logged(&cluster, from, &["reaches a quorum again"]).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn sighup_is_logged_and_ignored() {
     let mut cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -151,6 +157,7 @@ async fn sighup_is_logged_and_ignored() {
     assert_eq!(cluster.stop(1), Some(0));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_warns_of_the_hook_that_slows_its_disk() {
     let delays = tempfile::tempdir().expect("a temporary directory");

@@ -33,6 +33,7 @@ async fn wait_for_members(cluster: &Cluster, at: NodeId, expected: &[(NodeId, bo
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn all_machines_are_replaced_under_load_with_one_command_each() {
     let mut cluster = Cluster::three().await;
@@ -51,6 +52,7 @@ async fn all_machines_are_replaced_under_load_with_one_command_each() {
     load.verify(&cluster).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_member_grows_to_three_and_shrinks_again() {
     let mut cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -72,6 +74,7 @@ async fn a_single_member_grows_to_three_and_shrinks_again() {
     assert_eq!(missing.json()["error"]["reason"], "member_not_found");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_that_would_leave_no_majority_is_refused() {
     let mut cluster = Cluster::three().await;
@@ -85,6 +88,7 @@ async fn a_change_that_would_leave_no_majority_is_refused() {
     cluster.cli(&["put", "k", "v"]).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_replica_serves_reads_and_is_not_a_voter_until_promoted() {
     let mut cluster = Cluster::three().await;
@@ -103,6 +107,7 @@ async fn a_read_replica_serves_reads_and_is_not_a_voter_until_promoted() {
     assert_eq!(listed(&cluster, 4).last(), Some(&(4, true)));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_can_change_address_but_a_copy_of_a_running_member_is_refused() {
     let mut cluster = Cluster::three().await;
@@ -130,6 +135,7 @@ async fn a_member_can_change_address_but_a_copy_of_a_running_member_is_refused()
     assert_eq!(read.expect(0).stdout, "v\n");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lone_survivor_bootstraps_a_new_cluster_from_its_whole_log() {
     let mut cluster = Cluster::three().await;
@@ -159,6 +165,7 @@ async fn a_lone_survivor_bootstraps_a_new_cluster_from_its_whole_log() {
     cluster.cli(&["put", "k", "again"]).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upgrade_is_completed_only_when_all_members_answer() {
     let mut cluster = Cluster::three().await;
@@ -168,6 +175,7 @@ async fn an_upgrade_is_completed_only_when_all_members_answer() {
     assert!(refused.stderr.contains("older version: 3"), "{refused:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_go_to_the_nearest_member_and_then_to_the_next_nearest() {
     let mut cluster = Cluster::three().await;

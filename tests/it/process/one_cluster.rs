@@ -61,6 +61,7 @@ async fn wait_until_called_by_another_cluster(cluster: &Cluster, id: NodeId) {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_founder_founds_no_second_cluster_and_can_be_replaced() {
     let mut cluster = grown(3).await;
@@ -72,6 +73,7 @@ async fn a_wiped_founder_founds_no_second_cluster_and_can_be_replaced() {
     assert_eq!(cluster.cli_at(4, &["get", "k"]).expect(0).stdout, "v\n");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_founder_is_refused_by_a_cluster_without_a_leader_and_stays_refused() {
     let mut cluster = grown(2).await;
@@ -81,6 +83,7 @@ async fn a_wiped_founder_is_refused_by_a_cluster_without_a_leader_and_stays_refu
     assert_refused(&cluster, &cluster.data_dir(1), 1, LOST);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_founder_stops_for_good_when_its_former_cluster_comes_back() {
     let mut cluster = grown(2).await;
@@ -94,6 +97,7 @@ async fn a_wiped_founder_stops_for_good_when_its_former_cluster_comes_back() {
     assert_refused(&cluster, &cluster.data_dir(1), 1, LOST);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_founder_stops_although_its_former_cluster_knows_it_by_a_later_id() {
     let mut cluster = grown(3).await;
@@ -116,6 +120,7 @@ async fn a_wiped_founder_stops_although_its_former_cluster_knows_it_by_a_later_i
     assert!(cluster.log(4).contains(&format!("member 4 {LOST}")), "{}", cluster.log(4));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lone_member_that_inherits_an_address_of_another_cluster_keeps_serving() {
     let mut cluster = Cluster::start(Spec::stable_leader()).await;
@@ -135,6 +140,7 @@ async fn a_lone_member_that_inherits_an_address_of_another_cluster_keeps_serving
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_majority_without_peers_stands_aside_for_a_recovered_member() {
     let mut cluster = grown(3).await;
@@ -151,6 +157,7 @@ async fn an_old_majority_without_peers_stands_aside_for_a_recovered_member() {
     cluster.cli_at(1, &["put", "k", "recovered"]).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_founder_is_not_restored_into_its_running_cluster() {
     let (mut cluster, dir) = (grown(3).await, tempfile::tempdir().expect("a directory"));
@@ -168,6 +175,7 @@ async fn a_founder_is_not_restored_into_its_running_cluster() {
     cluster.wait_ready(1).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_member_does_not_stop_a_recovered_one() {
     let mut cluster = grown(2).await;
@@ -181,6 +189,7 @@ async fn an_old_member_does_not_stop_a_recovered_one() {
     cluster.cli_at(1, &["put", "k", "recovered"]).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_member_stops_if_another_cluster_has_replaced_its_peers() {
     let mut cluster = Cluster::three().await;
@@ -196,6 +205,7 @@ async fn an_old_member_stops_if_another_cluster_has_replaced_its_peers() {
     cluster.wait_all_ready().await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_data_of_a_single_member_is_refused_under_a_longer_list_or_join() {
     let cluster = Cluster::prepare(Spec::default()).await;
@@ -211,6 +221,7 @@ async fn the_data_of_a_single_member_is_refused_under_a_longer_list_or_join() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn data_is_refused_if_its_settings_name_the_members_of_another_cluster() {
     let two = || Cluster::start(Spec { members: 2, ..Spec::default() });
@@ -221,6 +232,7 @@ async fn data_is_refused_if_its_settings_name_the_members_of_another_cluster() {
     assert_join_refused(&old.data_dir(2), new.peer_addr(1), "where a member of cluster");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outdated_list_works_even_if_another_cluster_uses_one_of_its_addresses() {
     let mut cluster = Cluster::start(Spec { members: 2, ..Spec::default() }).await;
@@ -235,6 +247,7 @@ async fn an_outdated_list_works_even_if_another_cluster_uses_one_of_its_addresse
     other.wait_ready(1).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_address_is_refused_and_corrected_if_it_is_forced() {
     let mut cluster = Cluster::three().await;
@@ -253,6 +266,7 @@ async fn a_wrong_address_is_refused_and_corrected_if_it_is_forced() {
     cluster.cli(&["member", "update", "3", &wrong]).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_member_answers_no_read_before_its_first_catch_up_even_after_a_restart() {
     let mut cluster = grown(1).await;

@@ -10,6 +10,7 @@ use crate::support::{
     needs, ports,
 };
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn health_tells_a_lost_member_from_a_lost_quorum() {
     let mut cluster = Cluster::three().await;
@@ -37,6 +38,7 @@ async fn health_tells_a_lost_member_from_a_lost_quorum() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_member_that_waits_for_its_peers_is_live_and_a_frozen_one_is_not() {
     let mut cluster = Cluster::prepare(Spec::default()).await;
@@ -56,6 +58,7 @@ async fn a_member_that_waits_for_its_peers_is_live_and_a_frozen_one_is_not() {
 }
 
 /// The default endpoints have fixed ports, so this test has its own network. Member 3 is not published.
+#[test_tag::tag(slow)]
 #[test]
 fn members_are_found_at_the_default_endpoints_or_else_at_their_own_addresses() {
     const UNSHARE: &str = "--map-root-user --net --pid --fork --kill-child --mount-proc";
@@ -90,6 +93,7 @@ fn members_are_found_at_the_default_endpoints_or_else_at_their_own_addresses() {
     assert_eq!(said.lines().map(summary).collect::<Vec<_>>(), [all, all, one_down]);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_job_has_its_callers_settings_and_finds_its_host_among_the_locks() {
     let (cluster, binary) = (Cluster::three().await, cli::binary());
@@ -117,6 +121,7 @@ async fn a_job_has_its_callers_settings_and_finds_its_host_among_the_locks() {
     assert!(cluster.cli(&["lock", "list", "--wait", "0s"]).expect(1).stderr.contains("`quorate locks`"));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_member_with_only_a_clients_certificate_warns() {
     let mut serve = cli::command();

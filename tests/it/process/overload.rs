@@ -14,6 +14,7 @@ fn goodput(cluster: &Cluster, arguments: &str) -> f64 {
 }
 
 /// Regression: under overload, every request waited in the queue until its client had timed out.
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_does_useful_work_under_overload_and_recovers() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -26,6 +27,7 @@ async fn a_member_does_useful_work_under_overload_and_recovers() {
 }
 
 /// Regression: each waiter read all entries ahead of it, so handovers slowed down as the queue grew.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_queue_does_not_stall_its_lock() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

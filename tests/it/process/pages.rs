@@ -27,6 +27,7 @@ async fn answer_with(cluster: &Cluster, id: u64, path: &str, expected: u16) -> S
     .await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn probes_report_whether_a_member_is_alive_and_ready() {
     let mut cluster = Cluster::three().await;
@@ -49,6 +50,7 @@ async fn probes_report_whether_a_member_is_alive_and_ready() {
 }
 
 /// A single member must stay ready even though it has no followers to confirm its leadership.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_single_member_stays_ready() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -61,6 +63,7 @@ async fn a_single_member_stays_ready() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn prometheus_can_read_the_metrics() {
     let cluster = Cluster::start(Spec::stable_leader()).await;

@@ -13,6 +13,7 @@ fn shared(path: &Path) -> Vec<String> {
     own.into_iter().chain(below).collect()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_data_directory_is_private_even_if_it_was_made_for_everyone() {
     let one = || Spec { members: 1, ..Spec::default() };

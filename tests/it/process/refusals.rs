@@ -8,6 +8,7 @@ use crate::support::{
 
 const DEGRADED: i32 = 1;
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_leader_keeps_to_the_limit_of_a_small_voter_that_is_down() {
     let mut cluster = Cluster::prepare(Spec::stable_leader()).await;
@@ -38,6 +39,7 @@ async fn a_large_leader_keeps_to_the_limit_of_a_small_voter_that_is_down() {
     assert!(health.contains("index_bytes_max"), "{health}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn health_fails_during_an_alarm_and_at_the_limit_of_leases() {
     let flags = ["--leases-max", "1"].map(str::to_owned).to_vec();
@@ -51,6 +53,7 @@ async fn health_fails_during_an_alarm_and_at_the_limit_of_leases() {
     assert!(cluster.cli(&["health"]).expect(DEGRADED).stdout.contains("leases_max"));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn health_fails_if_the_endpoints_belong_to_two_clusters() {
     let alone = || Cluster::start(Spec { members: 1, ..Spec::default() });
@@ -60,6 +63,7 @@ async fn health_fails_if_the_endpoints_belong_to_two_clusters() {
     assert!(health.stderr.contains("cluster"), "{health:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_warns_that_a_new_member_has_too_little_memory_to_vote() {
     let mut cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

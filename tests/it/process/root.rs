@@ -75,6 +75,7 @@ fn foreign_files(dir: &Path) -> Vec<PathBuf> {
     entries.flat_map(check).collect()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn root_leaves_only_files_of_the_members_user() {
     let Some(mut machine) = Machine::prepare(USER, 0o700).await else { return };
@@ -96,6 +97,7 @@ async fn root_leaves_only_files_of_the_members_user() {
     assert_eq!(machine.cluster.cli(&["get", "greeting"]).expect(0).stdout, "hello\n");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_volume_that_is_shared_through_its_group_causes_no_warning_and_stays_usable() {
     let Some(mut machine) = Machine::prepare(0, 0o2775).await else { return };
@@ -111,6 +113,7 @@ async fn a_volume_that_is_shared_through_its_group_causes_no_warning_and_stays_u
     assert!(refused.contains(&format!("chown -R {USER} {}", machine.data.display())), "{refused}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn any_missing_permission_in_the_data_directory_prevents_a_restart() {
     let Some(mut machine) = Machine::prepare(USER, 0o700).await else { return };

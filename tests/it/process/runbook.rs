@@ -266,6 +266,7 @@ impl Operator {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_runbook_command_works_as_written() {
     let sections = sections(RUNBOOK);
@@ -273,6 +274,7 @@ async fn every_runbook_command_works_as_written() {
     follow(sections, Setting::Members).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_restore_and_replacement_also_work_with_peers() {
     let mut sections = sections(RUNBOOK);
@@ -300,6 +302,7 @@ async fn follow(sections: Vec<(&str, Vec<Step>)>, setting: Setting) {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_document_is_parsed_into_steps() {
     let document = "## One\n```toml\nx = 1\n```\n## Two\n<!-- test: kill member 2 -->\n  ```console\n  $ a \\\n      b\n  \

@@ -16,6 +16,7 @@ async fn page(cluster: &Cluster, id: u64, path: &str) -> (u16, String) {
     http::request(cluster.client_addr(id), "GET", path).await.unwrap()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_disk_hangs_gives_way_and_recovers() {
     let dir = tempfile::tempdir().unwrap();
@@ -69,6 +70,7 @@ async fn a_leader_whose_disk_hangs_gives_way_and_recovers() {
     assert_ne!(cluster.leader().await, sick);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_follower_serves_lock_waiters_renewals_and_transactions() {
     let dir = tempfile::tempdir().unwrap();

@@ -65,6 +65,7 @@ impl SlowCluster {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_largest_value_is_forwarded_stored_and_returned_while_reads_go_on() {
     let slow = SlowCluster::start(&[]).await;
@@ -93,6 +94,7 @@ async fn the_largest_value_is_forwarded_stored_and_returned_while_reads_go_on() 
     slow.assert_leader_stayed().await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn many_forwarded_writes_do_not_delay_heartbeats() {
     let slow = SlowCluster::start(&[]).await;
@@ -117,16 +119,19 @@ async fn catch_up(flags: &[&str], is_purged: bool) {
     slow.assert_leader_stayed().await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_catches_up_from_the_log() {
     catch_up(&[], false).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_catches_up_from_a_snapshot() {
     catch_up(&["--snapshot-log-bytes", "1500000", "--log-entries-kept", "1"], true).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_does_not_resend_what_its_followers_have() {
     let slow = SlowCluster::start(&[]).await;

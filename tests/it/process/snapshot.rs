@@ -23,11 +23,13 @@ fn spec(log_store: &'static str) -> Spec {
     Spec { log_store, flags: FLAGS.map(str::to_owned).to_vec(), ..Spec::default() }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_without_the_purged_entries_catches_up_by_snapshot_with_the_wal_log() {
     catch_up_by_snapshot("wal").await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_without_the_purged_entries_catches_up_by_snapshot_with_the_sled_log() {
     catch_up_by_snapshot("sled").await;
@@ -78,6 +80,7 @@ async fn wait_for_snapshots(cluster: &Cluster) {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn all_members_restart_from_snapshots_and_short_logs() {
     let mut cluster = Cluster::start(spec("wal")).await;
@@ -94,6 +97,7 @@ async fn all_members_restart_from_snapshots_and_short_logs() {
     acknowledged.verify(&cluster, "all/").await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_state_is_rebuilt_from_snapshot_and_log() {
     let mut cluster = Cluster::start(spec("wal")).await;
@@ -137,6 +141,7 @@ async fn wait_for_new_snapshot(dir: &Path) {
 }
 
 /// Regression: the leader kept resending the damaged snapshot, and the follower never caught up.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_catches_up_even_if_the_leaders_snapshot_is_damaged() {
     let mut cluster = Cluster::start(spec("wal")).await;
@@ -164,6 +169,7 @@ async fn a_follower_catches_up_even_if_the_leaders_snapshot_is_damaged() {
     wait_for_new_snapshot(cluster.data_dir(leader).as_ref()).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_state_and_log_starts_despite_a_damaged_snapshot() {
     let mut cluster = Cluster::start(spec("wal")).await;

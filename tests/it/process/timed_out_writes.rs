@@ -60,6 +60,7 @@ async fn after_timeouts(writes: &[String], read: &str) -> String {
 }
 
 /// Regression: `DEADLINE_EXCEEDED` arrived 50 ms before the client's deadline, so the client sent the put again.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_put_is_not_repeated_just_before_the_clients_deadline() {
     needs::require!(tool("etcdctl"));
@@ -71,6 +72,7 @@ async fn a_put_is_not_repeated_just_before_the_clients_deadline() {
 }
 
 /// The gateway turns `UNAVAILABLE`, after which clients try again, into 503, and `UNKNOWN` into 500.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_call_that_is_harmless_to_repeat_gets_a_code_that_clients_retry() {
     let calls = [

@@ -103,6 +103,7 @@ async fn kill_leader(cluster: &mut Cluster, client: &Client) -> u64 {
     leader
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_cluster_with_mutual_tls_survives_the_death_of_its_leader() {
     let certs = Certs::new();
@@ -123,6 +124,7 @@ async fn a_cluster_with_mutual_tls_survives_the_death_of_its_leader() {
     assert_eq!(from_memory.build().unwrap().get("greeting").await.unwrap().text(), Ok(Some("hi")));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn clients_and_members_without_the_right_certificate_learn_why_they_are_refused() {
     let (certs, others) = (Certs::new(), Certs::new());
@@ -161,6 +163,7 @@ async fn clients_and_members_without_the_right_certificate_learn_why_they_are_re
     assert_eq!(members.len(), 3, "the untrusted member must not join");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn certificates_and_their_ca_are_replaced_without_a_failed_write() {
     let (certs, new) = (Certs::new(), Certs::new());
@@ -186,6 +189,7 @@ async fn certificates_and_their_ca_are_replaced_without_a_failed_write() {
     writing.await.expect("no write fails");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_member_whose_peers_would_take_it_for_a_client_does_not_start() {
     let certs = Certs::new();
@@ -209,6 +213,7 @@ async fn exported_expiry(cluster: &Cluster, port: &str) -> f64 {
     page.lines().find_map(|line| line.strip_prefix(&name)?.parse().ok()).expect(&page)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_member_reports_the_expiry_of_its_certificate() {
     const DAY: f64 = 86_400.0;

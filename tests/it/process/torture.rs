@@ -39,6 +39,7 @@ pub(super) fn history(dir: &Path) -> History {
     format::read(std::io::BufReader::new(file), Format::Jsonl).expect("a readable history")
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_run_opens_with_a_partition_finds_no_violation_and_writes_its_history_and_report() {
     let (done, answer, dir) =
@@ -84,6 +85,7 @@ fn a_run_opens_with_a_partition_finds_no_violation_and_writes_its_history_and_re
     assert!(report.contains("</html>") && report.contains("eventual") && report.contains(">none seen<"));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn stale_lease_reads_are_excused_when_clocks_exceed_the_configured_drift() {
     let arguments = ["--script", "clock", "--duration", "20s", "--seed", "1"];
@@ -106,6 +108,7 @@ fn stale_lease_reads_are_excused_when_clocks_exceed_the_configured_drift() {
     assert!(clocks.clone().count() >= 3 && clocks.into_iter().all(|fault| fault.landed));
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn hostile_clients_cause_no_violation_and_their_impact_is_reported() {
     let arguments = ["--nemesis", "hostile", "--workload", "register", "--duration", "10s", "--seed", "1"];
@@ -115,6 +118,7 @@ fn hostile_clients_cause_no_violation_and_their_impact_is_reported() {
     assert!(answer["hostile"]["hostile_p99_ms"].is_number(), "{answer:#}");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_grown_cluster_survives_slow_links_and_a_wiped_founder() {
     // With an odd seed, the wipe comes first. The links of the replacement are therefore limited too.
@@ -128,6 +132,7 @@ fn a_grown_cluster_survives_slow_links_and_a_wiped_founder() {
     assert!(ids.len() == 3 && !ids.contains(&1), "the founder was not replaced: {ids:?}");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn no_write_is_lost_or_repeated_when_the_power_fails_and_answers_are_lost() {
     needs::require!(probed("root and loop devices", "losetup --find && test -w /dev/loop-control"));
@@ -145,6 +150,7 @@ fn no_write_is_lost_or_repeated_when_the_power_fails_and_answers_are_lost() {
     assert_eq!(left, 0, "the disk is still mounted");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_sole_member_survives_kills_during_maintenance() {
     let arguments = ["--nemesis", "compact-kill,defrag-kill", "--workload", "register", "--rate", "100"];
@@ -155,6 +161,7 @@ fn a_sole_member_survives_kills_during_maintenance() {
     assert_eq!(history(dir.path()).finals.len(), 1);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_fault_that_was_due_during_the_opening_runs_later_or_is_named() {
     let arguments = "--nodes 1 --log-store sled --nemesis lost-answer,cut-off,reset,drop,client,compact,clock \
@@ -175,6 +182,7 @@ fn a_fault_that_was_due_during_the_opening_runs_later_or_is_named() {
     assert!(dir.path().join("run/node-1/data/log/sled").is_dir());
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_run_without_enough_traffic_is_void() {
     let (done, answer, _) =
@@ -184,6 +192,7 @@ fn a_run_without_enough_traffic_is_void() {
     assert!(answer["reasons"].to_string().contains("too little traffic"), "{answer:#}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn torture_can_use_a_running_cluster_and_leaves_it_running() {
     let cluster = Cluster::three().await;
@@ -198,6 +207,7 @@ async fn torture_can_use_a_running_cluster_and_leaves_it_running() {
     cluster.wait_all_ready().await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_workloads_for_etcd_hold_on_quorates_etcd_api() {
     let member = crate::api::server::start().await;
@@ -214,6 +224,7 @@ async fn the_workloads_for_etcd_hold_on_quorates_etcd_api() {
 }
 
 /// Runs only if `ETCD_BIN` is set or `etcd` is on the `PATH`.
+#[test_tag::tag(long)]
 #[test]
 fn an_isolated_member_of_etcd_serves_stale_serializable_reads() {
     let program = std::env::var("ETCD_BIN").unwrap_or("etcd".to_owned());
@@ -227,6 +238,7 @@ fn an_isolated_member_of_etcd_serves_stale_serializable_reads() {
     assert_eq!(answer["levels"]["linearizable"]["stale"], 0, "{answer:#}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn what_does_not_apply_to_etcd_is_refused_by_name() {
     for (argument, why) in [
@@ -243,6 +255,7 @@ fn what_does_not_apply_to_etcd_is_refused_by_name() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_signal_also_stops_the_members() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -266,6 +279,7 @@ fn a_signal_also_stops_the_members() {
     assert_eq!(left, Vec::<PathBuf>::new(), "members are still running");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn invalid_options_are_refused_with_a_reason() {
     let dir = tempfile::tempdir().expect("a temporary directory");
@@ -288,6 +302,7 @@ fn invalid_options_are_refused_with_a_reason() {
     }
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_cluster_serves_while_a_member_is_sick() {
     let arguments =
@@ -307,6 +322,7 @@ while [ -e "$data/ballast" ]; do sleep 0.05; done
 sleep 0.5
 exit 3"#;
 
+#[test_tag::tag(long)]
 #[test]
 fn a_member_that_exits_just_after_its_disk_was_full_has_not_crashed() {
     needs::require!(
@@ -327,6 +343,7 @@ fn a_member_that_exits_just_after_its_disk_was_full_has_not_crashed() {
     assert!(!said.contains("VIOLATED"), "{said}");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_run_that_cannot_mount_plans_no_full_disk() {
     let dir = tempfile::tempdir().unwrap();
@@ -360,6 +377,7 @@ fn a_run_that_cannot_mount_plans_no_full_disk() {
     assert!(!faults.is_empty() && faults.iter().all(|fault| fault.kind != FaultKind::DiskFull), "{faults:?}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_history_with_killed_members_passes_the_checker_and_a_stale_read_does_not() {
     crate::smoke::check_a_history_with_kills(3);

@@ -21,6 +21,7 @@ fn torture(cluster: &Cluster, dir: &Path, start: &str, end: &str) -> Command {
     command
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_run_shows_its_faults_names_a_missing_member_and_deletes_only_its_keys() {
     let (mut cluster, dir) = (Cluster::three().await, tempfile::tempdir().unwrap());
@@ -38,6 +39,7 @@ async fn a_run_shows_its_faults_names_a_missing_member_and_deletes_only_its_keys
     assert_eq!(cluster.cli(&["get", "", "--prefix", "--keys-only"]).stdout, "register/mine\n");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_fault_that_touches_no_member_does_not_land_and_voids_the_run() {
     let (mut cluster, dir) = (Cluster::three().await, tempfile::tempdir().unwrap());
@@ -51,6 +53,7 @@ async fn a_fault_that_touches_no_member_does_not_land_and_voids_the_run() {
     assert!(done.stdout.contains("the fault `true`, whose effect was observed in"), "{done:?}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_store_that_refuses_every_write_does_not_pass() {
     needs::require!(tool("curl"));
@@ -62,11 +65,12 @@ async fn a_store_that_refuses_every_write_does_not_pass() {
 
     let endpoints = cluster.endpoints().join(",");
     let arguments = ["--endpoints", &endpoints, "--duration=5s", "--rate=100", "--workload=register"];
-    let (done, summary, _) = super::torture::torture(&arguments);
+    let (done, summary, _) = crate::process::torture::torture(&arguments);
     done.expect(2);
     assert!(summary["reasons"].to_string().contains("no write succeeded"), "{summary:#}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_fault_that_fails_to_start_is_ended_and_voids_the_run() {
     let (cluster, dir) = (Cluster::three().await, tempfile::tempdir().unwrap());
@@ -76,6 +80,7 @@ async fn a_fault_that_fails_to_start_is_ended_and_voids_the_run() {
     assert!(dir.path().join("mended").exists());
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_fault_ends_even_if_the_run_is_killed_while_the_fault_starts() {
     let cluster = Cluster::three().await;

@@ -28,6 +28,7 @@ async fn wait_for_messages(cluster: &Cluster, id: u64, request_id: &str, expecte
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_can_be_followed_through_the_logs_of_all_members() {
     let mut spec = Spec::stable_leader();

@@ -6,6 +6,7 @@ use quorate::{CallOptions, Error, LeaseApi, testing::Cluster};
 
 use crate::support::{SOON, cli};
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn put_with_a_ttl_gives_the_key_a_lease_of_its_own() -> Result<(), Error> {
     let cluster = Cluster::start_with(1, |config| config.default_timeout = SOON).await?;

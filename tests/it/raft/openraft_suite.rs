@@ -115,16 +115,19 @@ fn run(kind: Kind) {
     uncached.unwrap();
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn wal_passes() {
     run(Kind::Wal);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn sled_passes() {
     run(Kind::Sled);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn memory_passes() {
     run(Kind::Memory);

@@ -42,6 +42,7 @@ async fn granted(waiter: JoinHandle<Result<Held, Error>>) -> Held {
     granted.expect("a grant")
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_waiter_survives_members_that_are_shutting_down() {
     let nodes = Nodes::three().await;
@@ -62,6 +63,7 @@ async fn a_waiter_survives_members_that_are_shutting_down() {
     granted(waiter).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_next_waiter_gets_the_lock_without_a_read() {
     let nodes = Nodes::on_idle_time().await;
@@ -96,16 +98,19 @@ async fn assert_revoked_waiter_is_refused(freeze: Duration, revisions: usize) {
     assert_eq!(locking.await.err(), Some(Error::LeaseNotFound(lease)));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_waiter_takes_no_grant_whose_revocation_has_arrived_too() {
     assert_revoked_waiter_is_refused(MOMENT, 2).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_frozen_waiter_takes_no_grant_whose_revocation_is_still_on_its_way() {
     assert_revoked_waiter_is_refused(FREEZE, 1).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_mirror_that_is_ahead_of_a_late_answer_does_not_reload() -> Result<(), Error> {
     let nodes = Nodes::on_idle_time().await;
@@ -125,6 +130,7 @@ async fn a_mirror_that_is_ahead_of_a_late_answer_does_not_reload() -> Result<(),
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_member_with_too_many_watches_is_retried_only_after_its_retry_delay() {
     let nodes = Nodes::on_idle_time().await;
@@ -154,6 +160,7 @@ async fn a_member_with_too_many_watches_is_retried_only_after_its_retry_delay() 
     assert_eq!(leader.create_revision, held.fencing_token);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_lease_is_renewed_in_time_despite_a_late_grant_response() {
     let nodes = Nodes::on_idle_time().await;
@@ -166,6 +173,7 @@ async fn a_lease_is_renewed_in_time_despite_a_late_grant_response() {
 }
 
 /// Whichever of the two calls is given up, and whenever, the other one's grant stays.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_late_clean_up_spares_the_grant_of_a_retry() {
     let nodes = Nodes::three().await;
@@ -182,6 +190,7 @@ async fn a_late_clean_up_spares_the_grant_of_a_retry() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_retry_that_fails_too_leaves_the_queue() {
     let nodes = Nodes::three().await;

@@ -257,6 +257,7 @@ async fn a_lock_name_may_contain_any_bytes() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_queue_that_spans_several_pages_is_read_completely() {
     let nodes = Nodes::three().await;

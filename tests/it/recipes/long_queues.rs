@@ -26,6 +26,7 @@ async fn create(store: &Faulty, keys: impl IntoIterator<Item = Bytes>) {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_observer_reads_only_the_leaders_and_skips_none() {
     let nodes = Nodes::three().await;
@@ -44,6 +45,7 @@ async fn an_observer_reads_only_the_leaders_and_skips_none() {
     assert_eq!(store.keys_read(), 3);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_older_foreign_key_does_not_hide_the_leader() {
     let nodes = Nodes::three().await;
@@ -53,6 +55,7 @@ async fn an_older_foreign_key_does_not_hide_the_leader() {
     assert_eq!(found.leader.expect("a leader").value, key_of(2));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn try_acquire_reads_part_of_a_long_queue_and_recognizes_the_holder() {
     let nodes = Nodes::three().await;
@@ -71,6 +74,7 @@ async fn try_acquire_reads_part_of_a_long_queue_and_recognizes_the_holder() {
     assert_eq!(token_of(holder).await, Some(token));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_exclusive_waiter_reads_only_a_few_entries_and_knows_its_position() {
     let nodes = Nodes::three().await;

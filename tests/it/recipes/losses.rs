@@ -47,6 +47,7 @@ async fn every_holder_notices_a_deletion<A: Api>(store: &A, pause: Duration) -> 
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn no_guard_of_a_node_outlives_its_key() -> Result<(), Error> {
     let nodes = Nodes::on_idle_time().await;
@@ -54,12 +55,14 @@ async fn no_guard_of_a_node_outlives_its_key() -> Result<(), Error> {
     every_holder_notices_a_deletion(nodes.node(1), WATCHING).await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn no_guard_of_a_client_outlives_its_key() -> Result<(), Error> {
     let cluster = embedded::start(1).await?;
     every_holder_notices_a_deletion(&embedded::client(&cluster), Duration::ZERO).await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_key_that_is_put_back_is_not_the_holders_key() -> Result<(), Error> {
     let nodes = Nodes::on_idle_time().await;
@@ -71,6 +74,7 @@ async fn a_key_that_is_put_back_is_not_the_holders_key() -> Result<(), Error> {
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_key_that_moves_to_another_lease_loses_the_lock() -> Result<(), Error> {
     let nodes = Nodes::on_idle_time().await;
@@ -90,6 +94,7 @@ async fn a_key_that_moves_to_another_lease_loses_the_lock() -> Result<(), Error>
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_key_that_goes_with_its_lease_names_the_lease_as_the_cause() -> Result<(), Error> {
     let nodes = Nodes::on_idle_time().await;
@@ -100,6 +105,7 @@ async fn a_key_that_goes_with_its_lease_names_the_lease_as_the_cause() -> Result
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_short_lock_neither_reads_nor_watches_its_key() -> Result<(), Error> {
     let nodes = Nodes::on_idle_time().await;
@@ -115,6 +121,7 @@ async fn a_short_lock_neither_reads_nor_watches_its_key() -> Result<(), Error> {
     Ok(())
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_member_that_lags_refuses_or_compacts_causes_no_loss() -> Result<(), Error> {
     let nodes = Nodes::on_idle_time().await;
@@ -141,6 +148,7 @@ async fn a_member_that_lags_refuses_or_compacts_causes_no_loss() -> Result<(), E
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_holder_follows_its_key_through_a_failover() -> Result<(), Error> {
     let mut cluster = embedded::start(3).await?;
@@ -158,6 +166,7 @@ async fn a_holder_follows_its_key_through_a_failover() -> Result<(), Error> {
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_registration_notices_that_its_key_is_overwritten() -> Result<(), Error> {
     let nodes = Nodes::on_idle_time().await;

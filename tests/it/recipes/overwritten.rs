@@ -58,6 +58,7 @@ async fn queue_of(nodes: &Nodes, length: usize) -> Vec<KeyValue> {
     .await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_holder_excludes_others_for_as_long_as_its_guard_passes() -> Result<(), Error> {
     let nodes = Nodes::on_idle_time().await;

@@ -76,6 +76,7 @@ fn documents_have_one_title_and_no_broken_links_or_paths() {
     report(findings.collect());
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_packaged_manual_has_no_broken_links() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -43,6 +43,7 @@ fn is_refused_for(member: NodeId) -> impl Fn(&Result<(), Error>) -> bool {
     move |written| matches!(written, Err(Error::NoSpace { member: low, .. }) if *low == member)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn comparisons_and_leases_cannot_use_up_the_space_for_deletes() {
     let cluster = Cluster::start(1, |_| ()).await;
@@ -78,6 +79,7 @@ async fn comparisons_and_leases_cannot_use_up_the_space_for_deletes() {
     assert_eq!(node.status().await.low_space, None);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_session_does_not_keep_the_program_from_deleting_on_a_full_disk() {
     let cluster = Cluster::start(3, no_elections).await;
@@ -90,6 +92,7 @@ async fn an_open_session_does_not_keep_the_program_from_deleting_on_a_full_disk(
     assert_eq!(deleted.result.prev_kvs.len(), 1);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn running_out_of_inodes_counts_as_a_full_disk() {
     let cluster = Cluster::start(1, |_| ()).await;
@@ -100,6 +103,7 @@ async fn running_out_of_inodes_counts_as_a_full_disk() {
     delete(&cluster.nodes[0]).await.expect("deletes succeed");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_with_a_full_disk_waits_and_catches_up() {
     let cluster = Cluster::start(3, no_elections).await;
@@ -121,6 +125,7 @@ async fn a_follower_with_a_full_disk_waits_and_catches_up() {
 }
 
 /// A follower that rejected a delete which the leader had accepted would block every later entry.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_low_on_space_still_store_a_delete_that_the_leader_accepted() {
     let cluster = Cluster::start(3, no_elections).await;
@@ -135,6 +140,7 @@ async fn followers_low_on_space_still_store_a_delete_that_the_leader_accepted() 
     delete(&leader).await.expect("the followers store the delete");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_are_refused_before_a_quorum_runs_out_of_space() {
     let cluster = Cluster::start(3, no_elections).await;
@@ -149,6 +155,7 @@ async fn writes_are_refused_before_a_quorum_runs_out_of_space() {
     until("writes succeed again", &leader, Result::is_ok).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_a_full_disk_transfers_leadership() {
     let cluster = Cluster::start(3, no_elections).await;
@@ -160,6 +167,7 @@ async fn a_leader_with_a_full_disk_transfers_leadership() {
 }
 
 /// Regression: the leader never handed over, so it never rewrote its state, and writes were refused forever.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_frees_its_space_while_a_follower_is_down() {
     let cluster = Cluster::start(3, |_| ()).await;
@@ -192,6 +200,7 @@ async fn equally_full(free: FreeSpace) -> (Cluster, Node) {
     (cluster, leader)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_hands_over_to_a_follower_that_is_short_of_space_but_would_accept_more() {
     for (followers, own) in [(130, 100), (100, 20)] {
@@ -203,6 +212,7 @@ async fn a_leader_hands_over_to_a_follower_that_is_short_of_space_but_would_acce
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn low_disk_space_purges_the_log_up_to_the_snapshot() {
     let cluster = Cluster::start(1, |config| config.snapshot_log_bytes = 16 << 10).await;
@@ -216,6 +226,7 @@ async fn low_disk_space_purges_the_log_up_to_the_snapshot() {
 }
 
 /// Regression: just above the reserve, large writes were refused, but nothing freed any space.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn space_is_freed_as_soon_as_a_large_write_would_be_refused() {
     let cluster = Cluster::start(1, |config| config.snapshot_log_bytes = 16 << 10).await;
@@ -230,6 +241,7 @@ async fn space_is_freed_as_soon_as_a_large_write_would_be_refused() {
 }
 
 /// The usual estimate of a snapshot's size is too high here, and does not fit into the free space.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_log_of_deleted_data_is_purged_when_only_a_small_snapshot_fits() {
     let cluster = Cluster::start(1, |_| ()).await;
@@ -244,6 +256,7 @@ async fn a_log_of_deleted_data_is_purged_when_only_a_small_snapshot_fits() {
 }
 
 /// Regression: only a growing log caused a new snapshot, and the log cannot grow while writes are refused.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_snapshot_of_deleted_data_is_replaced_when_space_is_low() {
     let cluster = Cluster::start(1, |_| ()).await;
@@ -268,6 +281,7 @@ async fn a_snapshot_of_deleted_data_is_replaced_when_space_is_low() {
 }
 
 /// The files are far smaller than the log of a busy member, and no further write will cause a snapshot.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_snapshot_that_is_mostly_deleted_data_is_replaced_on_a_large_disk_too() {
     let cluster = Cluster::start(1, |_| ()).await;
@@ -281,6 +295,7 @@ async fn a_snapshot_that_is_mostly_deleted_data_is_replaced_on_a_large_disk_too(
     eventually("a small snapshot", || size().filter(|size| *size < 8 << 20)).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_snapshot_taken_during_a_compaction_is_replaced_without_a_further_write() {
     let cluster = Cluster::start(1, |_| ()).await;
@@ -304,6 +319,7 @@ fn set_measured(cluster: &Cluster, free: FreeSpace) {
     cluster.nodes[0].inner.space.measure().expect("measured");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_cancelled_write_keeps_its_space_until_it_is_applied() {
     let cluster = Cluster::start(1, |_| ()).await;
@@ -317,6 +333,7 @@ async fn a_cancelled_write_keeps_its_space_until_it_is_applied() {
     eventually("the space is released", reserve).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn copied_values_count_toward_snapshots_and_the_reserve() {
     let cluster = Cluster::start(1, |config| config.snapshot_log_bytes = 64 << 10).await;
@@ -334,6 +351,7 @@ async fn copied_values_count_toward_snapshots_and_the_reserve() {
     assert!(is_refused_for(1)(&copied), "{copied:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn only_one_of_several_identical_compactions_uses_the_reserve() {
     let cluster = Cluster::start(1, |_| ()).await;
@@ -346,6 +364,7 @@ async fn only_one_of_several_identical_compactions_uses_the_reserve() {
     assert_eq!(answers.iter().filter(|answer| answer.is_ok()).count(), 1);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn with_low_disk_space_a_member_can_be_replaced_or_removed_but_not_updated() {
     let cluster = Cluster::start(1, |_| ()).await;
@@ -362,6 +381,7 @@ async fn with_low_disk_space_a_member_can_be_replaced_or_removed_but_not_updated
     node.change_members(MemberChange::Remove(id), false, within(SOON)).await.expect("removed");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn starting_a_snapshot_resets_the_applied_bytes_counter() {
     let cluster = Cluster::start(1, |_| ()).await;
@@ -375,6 +395,7 @@ async fn starting_a_snapshot_resets_the_applied_bytes_counter() {
     assert!(applied_bytes.load(Ordering::Relaxed) < 1 << 10);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_older_history_is_discarded_before_the_disk_is_full() {
     let cluster = Cluster::start(1, |config| config.history_kept_min = Some(Duration::ZERO)).await;
@@ -385,6 +406,7 @@ async fn the_older_history_is_discarded_before_the_disk_is_full() {
     assert_eq!(eventually("a compaction", compacted).await, 11);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_filling_disk_gets_a_snapshot_that_fits_only_because_of_a_compaction() {
     let cluster = Cluster::start(1, |config| {
@@ -399,6 +421,7 @@ async fn a_filling_disk_gets_a_snapshot_that_fits_only_because_of_a_compaction()
     eventually("a snapshot", || node.inner.snapshots.newest().expect("a directory")).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn the_history_is_discarded_before_the_followers_of_a_large_leader_are_full() {
     let cluster = Cluster::start(3, |config| {

@@ -81,6 +81,7 @@ fn swap(key: &str, from: &str, to: &str) -> Request {
     Request::Txn(v1::TxnRequest { txn, write_options: None })
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pipelined_request_is_answered_like_a_unary_call() {
     let cluster = one_member(&[]).await;
@@ -137,6 +138,7 @@ fn refused() -> Vec<(&'static str, Request)> {
     ]
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pipelined_request_fails_with_the_same_error_as_a_unary_call() {
     let cluster = one_member(&[]).await;
@@ -160,6 +162,7 @@ async fn a_pipelined_request_fails_with_the_same_error_as_a_unary_call() {
     assert!(written(&answer).header.is_some(), "the stream must stay usable");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_uses_its_own_request_id_and_session() {
     let cluster = one_member(&[]).await;

@@ -23,6 +23,7 @@ fn client(cluster: &Cluster, sessions: bool) -> Client {
     ClientBuilder::new(cluster.endpoints()).sessions(sessions).build().expect("a client")
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_client_request_works_in_a_pipeline() {
     let cluster = Cluster::three().await;
@@ -44,6 +45,7 @@ async fn every_client_request_works_in_a_pipeline() {
     client.put("large", vec![b'v'; 512 << 10]).await.expect("a large put, sent as a unary call");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn stuck_transactions_do_not_hold_up_a_read() {
     let cluster = Cluster::start(Spec::stable_leader()).await;
@@ -59,6 +61,7 @@ async fn stuck_transactions_do_not_hold_up_a_read() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn dropped_calls_end_on_the_member_but_others_on_their_stream_do_not() {
     const RANGE: &str = r#"grpc_method="Range""#;
@@ -95,6 +98,7 @@ async fn dropped_calls_end_on_the_member_but_others_on_their_stream_do_not() {
     assert_eq!(started, before + 21.0, "the patient call was not repeated");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_outlives_the_runtime_of_the_call_that_has_opened_it() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -115,6 +119,7 @@ async fn a_stream_outlives_the_runtime_of_the_call_that_has_opened_it() {
     written.expect("written while nobody drives the other runtime");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn hundreds_of_concurrent_calls_all_succeed() {
     let cluster = Cluster::three().await;
@@ -131,6 +136,7 @@ async fn hundreds_of_concurrent_calls_all_succeed() {
     assert_eq!(read.result.count, 400);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broken_stream_leaves_sessionless_writes_unknown_and_retries_reads() {
     let mut cluster = Cluster::start(Spec::stable_leader()).await;
@@ -165,6 +171,7 @@ async fn a_broken_stream_leaves_sessionless_writes_unknown_and_retries_reads() {
     client.put("k", "v").timeout(PATIENT).await.expect("written on another stream");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn session_writes_are_applied_once_while_leaders_are_killed() {
     let mut cluster = Cluster::three().await;

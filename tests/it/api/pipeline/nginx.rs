@@ -12,6 +12,7 @@ use crate::support::{
     ports::free_addr,
 };
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn small_writes_never_add_up_to_the_limit_for_one_request() {
     needs::require!(tool("nginx"));

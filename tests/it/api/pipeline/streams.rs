@@ -12,6 +12,7 @@ use crate::support::{
     cluster::{Cluster, Spec},
 };
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_call_does_not_block_later_calls() {
     let cluster = one_member(&[]).await;
@@ -31,6 +32,7 @@ async fn a_waiting_call_does_not_block_later_calls() {
     assert_eq!(late, Error::WaitTimeout { have: revision + 1, want: 1 << 40 });
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn each_call_has_its_own_deadline() {
     let cluster = Cluster::start(Spec::stable_leader()).await;
@@ -63,6 +65,7 @@ async fn each_call_has_its_own_deadline() {
     assert!(pipe.answers(1).await.contains_key(&1), "the patient call outlasts the others");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_above_the_limit_are_refused_individually() {
     let cluster = one_member(&["--inflight-reads-max", "4"]).await;
@@ -77,6 +80,7 @@ async fn calls_above_the_limit_are_refused_individually() {
     assert!(written(&pipe.call(put("k", "v")).await).header.is_some(), "the stream must stay usable");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_accepts_more_calls_than_it_executes_at_once() {
     let cluster = one_member(&[]).await;
@@ -90,6 +94,7 @@ async fn a_stream_accepts_more_calls_than_it_executes_at_once() {
     assert!(more.is_empty() && status.is_none(), "the stream must end after the last answer: {status:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn large_answers_are_split_into_several_messages() {
     let cluster = one_member(&[]).await;
@@ -102,6 +107,7 @@ async fn large_answers_are_split_into_several_messages() {
     assert!(answers.values().all(|answer| read(answer).kvs[0].value.len() == 900 << 10));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_duplicate_id_ends_the_stream_after_the_earlier_answers() {
     let cluster = one_member(&[]).await;
@@ -121,6 +127,7 @@ async fn a_duplicate_id_ends_the_stream_after_the_earlier_answers() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_calls_and_oversized_messages_are_refused() {
     let cluster = one_member(&[]).await;
@@ -141,6 +148,7 @@ async fn malformed_calls_and_oversized_messages_are_refused() {
     );
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_stops_closes_its_streams_cleanly() {
     let mut cluster = one_member(&["--shutdown-timeout", "1h"]).await;

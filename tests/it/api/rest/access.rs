@@ -10,6 +10,7 @@ use crate::{
     support::needs,
 };
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn no_route_serves_a_web_page() {
     needs::require!(curl_with_http2());
@@ -32,6 +33,7 @@ async fn no_route_serves_a_web_page() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn logins_writes_and_refusals_are_audited_and_counted() {
     needs::require!(tool("curl"));

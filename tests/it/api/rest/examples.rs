@@ -12,6 +12,7 @@ fn run(script: &str, endpoints: &str) {
     assert!(output.status.success(), "{output:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn three_curl_commands_lock_write_and_release() {
     needs::require!(tool("curl"), tool("jq"));
@@ -24,6 +25,7 @@ async fn three_curl_commands_lock_write_and_release() {
 }
 
 /// The worker's first endpoint accepts connections and never answers, like a paused member.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_node_worker_fails_over() {
     needs::require!(tool("curl"), probed("Node 18", "node -e 'fetch, AbortSignal.timeout(1)'"));

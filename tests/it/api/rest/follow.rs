@@ -12,6 +12,7 @@ fn column(rows: &Value, pointer: &str) -> Value {
     rows.as_array().unwrap().iter().map(|row| row.pointer(pointer).unwrap().clone()).collect()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_show_one_revision_and_a_watch_goes_on_from_it() {
     needs::require!(tool("curl"));
@@ -48,6 +49,7 @@ async fn pages_show_one_revision_and_a_watch_goes_on_from_it() {
     curl.call(&format!("GET /v1/list/c/{page}")).fails(410, "compacted");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cursor_of_another_cluster_makes_the_client_start_again() {
     needs::require!(tool("curl"));
@@ -72,6 +74,7 @@ async fn a_cursor_of_another_cluster_makes_the_client_start_again() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_page_token_skips_no_key_that_extends_the_last_one() {
     needs::require!(tool("curl"));
@@ -89,6 +92,7 @@ async fn a_page_token_skips_no_key_that_extends_the_last_one() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn each_page_of_a_long_listing_counts_the_keys_that_are_left() {
     needs::require!(tool("curl"));
@@ -106,6 +110,7 @@ async fn each_page_of_a_long_listing_counts_the_keys_that_are_left() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_expires_and_leaves_no_lease() {
     needs::require!(tool("curl"));
@@ -120,6 +125,7 @@ async fn a_key_expires_and_leaves_no_lease() {
     assert_eq!(cluster.node(1).leases(0, 10, CallOptions::default()).await.unwrap().leases, []);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_raw_value_is_a_download_and_head_gives_its_length() {
     needs::require!(tool("curl"));
@@ -135,6 +141,7 @@ async fn a_raw_value_is_a_download_and_head_gives_its_length() {
     curl.call("GET /v1/raw/b").fails(404, "key_not_found");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn nginx_keeps_keys_intact() {
     needs::require!(tool("curl"), tool("nginx"));

@@ -6,6 +6,7 @@ use serde_json::json;
 use super::{Curl, member};
 use crate::support::{cli, embedded, needs};
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_get_has_the_form_of_the_command_line_at_every_level() {
     needs::require!(curl_with_http2());
@@ -30,6 +31,7 @@ async fn a_get_has_the_form_of_the_command_line_at_every_level() {
     assert_eq!(missing.json["evidence"]["level_served"], "linearizable");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn bytes_and_large_numbers_stay_exact() {
     needs::require!(tool("curl"));
@@ -48,6 +50,7 @@ async fn bytes_and_large_numbers_stay_exact() {
     assert_eq!(curl.call("GET /v1/kv/a").ok()["kvs"][0]["lease"], lease);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_condition_keeps_a_repeated_write_from_being_applied_twice() {
     needs::require!(tool("curl"));
@@ -62,6 +65,7 @@ async fn a_condition_keeps_a_repeated_write_from_being_applied_twice() {
     assert_eq!(curl.call("DELETE /v1/kv/a").ok()["deleted"], 0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_input_is_named_and_changes_nothing() {
     needs::require!(tool("curl"));
@@ -102,6 +106,7 @@ async fn bad_input_is_named_and_changes_nothing() {
     assert_eq!(curl.call("GET /v1/kv/a").ok()["header"]["revision"], before["header"]["revision"]);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_limits_of_the_member_apply() {
     needs::require!(tool("curl"));

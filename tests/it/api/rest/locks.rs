@@ -47,6 +47,7 @@ fn assert_lost(curl: &Curl, held: &Value) {
     curl.send("POST /v1/release", grant(held)).fails(409, "lock_lost");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_holder_leads_the_election_and_excludes_other_kinds_of_client() {
     needs::require!(tool("curl"));
@@ -65,6 +66,7 @@ async fn a_holder_leads_the_election_and_excludes_other_kinds_of_client() {
     curl.call(ACQUIRE).fails(423, "lock_busy");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_overwritten_key_blocks_the_lock_until_its_holder_gives_it_up() {
     needs::require!(tool("curl"));
@@ -85,6 +87,7 @@ async fn an_overwritten_key_blocks_the_lock_until_its_holder_gives_it_up() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn shared_locks_and_semaphores_have_several_holders() {
     needs::require!(tool("curl"));
@@ -97,6 +100,7 @@ async fn shared_locks_and_semaphores_have_several_holders() {
     queue_has(&curl, "b", 2).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_that_has_expired_or_was_deleted_or_released_is_lost() {
     needs::require!(tool("curl"));
@@ -116,6 +120,7 @@ async fn a_lock_that_has_expired_or_was_deleted_or_released_is_lost() {
     curl.send("POST /v1/renew", grant(&on_same_lease)).ok();
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_whose_key_has_moved_to_another_lease_is_not_renewed() {
     needs::require!(tool("curl"));
@@ -128,6 +133,7 @@ async fn a_lock_whose_key_has_moved_to_another_lease_is_not_renewed() {
     curl.send("POST /v1/renew", grant(&rival)).ok();
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wait_can_outlast_the_time_to_live() {
     needs::require!(tool("curl"));
@@ -145,6 +151,7 @@ async fn a_wait_can_outlast_the_time_to_live() {
     assert!(sent.elapsed() > valid, "the lock has ended within {valid:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_that_hangs_up_leaves_the_queue() {
     needs::require!(curl_with_http2());
@@ -161,6 +168,7 @@ async fn a_waiter_that_hangs_up_leaves_the_queue() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_id_finds_its_place_and_its_grant_on_another_member() {
     needs::require!(tool("curl"));
@@ -187,6 +195,7 @@ async fn an_id_finds_its_place_and_its_grant_on_another_member() {
     queue_has(&healthy, "jobs/a", 1).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewal_does_not_wait_for_a_write_that_the_leader_has_yet_to_apply() {
     needs::require!(tool("curl"));
@@ -214,6 +223,7 @@ async fn a_renewal_does_not_wait_for_a_write_that_the_leader_has_yet_to_apply() 
     writing.join().unwrap();
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lags_does_not_renew_a_lock_that_was_deleted() {
     needs::require!(tool("curl"));
@@ -233,6 +243,7 @@ async fn a_member_that_lags_does_not_renew_a_lock_that_was_deleted() {
     lagging.call(&format!("GET {entry}?consistency=eventual")).ok();
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wait_ends_in_time_while_no_write_can_commit() {
     needs::require!(tool("curl"));

@@ -82,6 +82,7 @@ fn fits(value: &Value, schema: &Value) -> bool {
         && fields(value).all(|(name, field)| fits(field, &schema["properties"][name]))
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn each_route_takes_exactly_the_arguments_in_the_file() {
     needs::require!(tool("curl"));
@@ -107,6 +108,7 @@ async fn each_route_takes_exactly_the_arguments_in_the_file() {
 }
 
 /// Generators choose 32 bits for an integer without a format, and ignore the format in a list of types.
+#[test_tag::tag(slow)]
 #[test]
 fn generated_clients_get_64_bits_for_each_integer() {
     fn assert_wide(part: &Value) {
@@ -118,6 +120,7 @@ fn generated_clients_get_64_bits_for_each_integer() {
 }
 
 /// A generated client would send the name of a union's type instead of its value.
+#[test_tag::tag(slow)]
 #[test]
 fn each_parameter_has_one_type() {
     for (route, operation) in operations() {

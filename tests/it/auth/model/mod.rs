@@ -158,6 +158,7 @@ fn mentioned(answer: &Answer) -> Set {
     (0..KEYS).filter(|key| answer.mentions(&name_of(*key))).fold(Set::NONE, |set, key| set.or(Set::key(key)))
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_outside_the_permissions_is_revealed_or_changed() {
     let mut world = World {

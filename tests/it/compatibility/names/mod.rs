@@ -80,6 +80,7 @@ fn assert_none_missing(released: &Names, found: &Names) {
     assert!(missing.is_empty(), "released, but missing now:\n{}", missing.join("\n"));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 #[should_panic(expected = "released, but missing now:\nroute /readyz")]
 fn a_release_that_lacks_a_name_is_not_recorded() {
@@ -88,21 +89,25 @@ fn a_release_that_lacks_a_name_is_not_recorded() {
     next_list(names);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_command_flag_and_variable_is_kept() {
     assert_kept(&["command", "flag", "value", "variable"], &help::names(&cli::binary()));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_rpc_and_protobuf_field_is_kept() {
     assert_kept(&["rpc", "field"], &protobuf::names(Path::new(ROOT)));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_cargo_feature_is_kept() {
     assert_kept(&["feature"], &features::names(Path::new(ROOT)));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_json_field_route_and_metric_is_kept() {
     let cluster = start(&cli::binary()).await;
@@ -113,6 +118,7 @@ async fn every_json_field_route_and_metric_is_kept() {
     assert_kept(&["http"], &openapi::names(&cluster).await);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_configuration_key_is_read() {
     for release in Release::all() {

@@ -35,6 +35,7 @@ fn names_in(text: &str) -> Names {
     names
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn nested_fields_and_rpcs_are_found() {
     let text = "syntax = \"proto3\"; package p; // x = 1;\nservice S { rpc Get(A) returns (stream A) {} }\n\

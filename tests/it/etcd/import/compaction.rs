@@ -2,7 +2,7 @@
 
 use quorate::{CallOptions, Client, KeyRange, KvApi, Op, Txn};
 
-use super::{Stores, has, wait_until_equal};
+use super::{Import, Stores, has, wait_until_equal};
 use crate::support::cli;
 
 /// Changes a key twice, and compacts everything.
@@ -19,6 +19,7 @@ async fn put_hundreds(source: &Client, hundreds: usize) {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_outlasts_compactions_and_reports_its_progress() {
     let stores = Stores::start().await;
@@ -34,6 +35,7 @@ async fn a_copy_outlasts_compactions_and_reports_its_progress() {
     import.wait_for("caught up").await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn starting_over_deletes_only_what_was_imported_unless_told_otherwise() {
     let stores = Stores::start().await;
@@ -61,6 +63,7 @@ async fn starting_over_deletes_only_what_was_imported_unless_told_otherwise() {
     assert!(!has(target, "own/before").await);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_whose_position_was_deleted_asks_what_to_do() {
     let stores = Stores::start().await;
@@ -74,13 +77,14 @@ async fn an_import_whose_position_was_deleted_asks_what_to_do() {
     assert!(!has(&stores.target, "gone").await);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn starting_over_spares_the_keys_of_another_import() {
     let (stores, other) = (Stores::start().await, crate::api::server::start().await);
     put_hundreds(&stores.source, 1).await;
     stores.import(&[]).wait_for("copied 100 keys").await;
     Client::connect([&other.address]).expect("an endpoint").put("other", "").await.expect("a write");
-    super::Import::start(&other, &stores.to).wait_for("copied 1 keys").await;
+    Import::start(&other, &stores.to).wait_for("copied 1 keys").await;
     compact(&stores.source).await;
     stores.import(&[]).wait_for("kept 1 keys").await;
     assert!(has(&stores.target, "other").await);

@@ -23,6 +23,7 @@ async fn wait_until_ended(target: &Client, lease: LeaseId) {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn leases_keep_any_id_and_end_with_those_of_the_source() {
     let stores = Stores::start().await;
@@ -54,6 +55,7 @@ async fn leases_keep_any_id_and_end_with_those_of_the_source() {
     wait_until_equal(source, target).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_does_not_take_over_a_lease_of_a_client_of_the_target() {
     let stores = Stores::start().await;

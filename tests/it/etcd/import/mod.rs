@@ -115,6 +115,7 @@ async fn wait_until_equal(source: &Client, target: &Client) {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_follows_a_busy_source_and_keeps_its_leases_across_a_restart() {
     let (from, to) = (server::start().await, server::start().await);
@@ -149,6 +150,7 @@ async fn an_import_follows_a_busy_source_and_keeps_its_leases_across_a_restart()
     assert!(target.get("k/leased").await.expect("a read").value().is_some());
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_keeps_its_holder_and_revisions_continue_above_the_source() {
     let (from, to) = (server::start().await, server::start().await);
@@ -182,6 +184,7 @@ async fn a_lock_keeps_its_holder_and_revisions_continue_above_the_source() {
     assert!(matches!(ended, Err(Error::Compacted { .. })), "{ended:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_does_not_take_a_lock_from_a_client_of_the_target() {
     let (from, to) = (server::start().await, server::start().await);

@@ -98,6 +98,7 @@ async fn add_administrator(store: &Node, user: &str) {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_target_must_require_as_much_as_the_source() {
     let authority = Authority::create();
@@ -119,6 +120,7 @@ async fn the_target_must_require_as_much_as_the_source() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_login_by_certificate_counts_and_no_user_is_copied_before_the_refusal() {
     let authority = Authority::create();
@@ -134,6 +136,7 @@ async fn a_login_by_certificate_counts_and_no_user_is_copied_before_the_refusal(
     is_refused(without_users, &to.node(1), "requires a login").await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_resumed_import_is_checked_again() {
     let authority = Authority::create();
@@ -145,6 +148,7 @@ async fn a_resumed_import_is_checked_again() {
     assert!(refused.stderr.contains("requires a login"), "{refused:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_login_every_member_must_be_seen_to_require_a_certificate() {
     let authority = Authority::create();
@@ -162,6 +166,7 @@ async fn without_a_login_every_member_must_be_seen_to_require_a_certificate() {
     is_copied(authority.import(&from, &endpoint), &to.node(1)).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_peer_port_of_the_target_is_no_protection() {
     let authority = Authority::create();
@@ -188,6 +193,7 @@ fn with_open_peer_port(dir: &Path, endpoint: &str) -> Config {
     Config { listen_peer: "0.0.0.0:0".into(), advertise_client: endpoint.into(), ..Config::standalone(dir) }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_user_that_runs_the_import_keeps_its_rights() {
     let (authority, options) = (Authority::create(), CallOptions::default);

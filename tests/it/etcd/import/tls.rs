@@ -6,6 +6,7 @@ use quorate_lab::torture::cluster::{Certificates, Process};
 use super::Import;
 use crate::support::{SOON, cli, embedded, eventually, ports};
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_source_has_its_own_tls_options_and_errors_name_them() {
     let (dir, to) = (tempfile::tempdir().expect("a directory"), embedded::start(1).await.expect("started"));

@@ -6,6 +6,7 @@ use rustix::process::Signal;
 use super::{Import, Stores};
 use crate::support::{SOON, cli, cluster::signal, embedded, eventually};
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn users_and_roles_follow_the_source_and_passwords_do_not() {
     let (from, to) = (embedded::start(1).await.unwrap(), embedded::start(1).await.unwrap());
@@ -58,6 +59,7 @@ async fn change(store: &Client, changes: impl IntoIterator<Item = AuthChange>) {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn deletions_arrive_at_the_stop_and_in_a_later_run_and_spare_the_targets_own_users() {
     let (stores, options) = (Stores::start().await, CallOptions::default);

@@ -33,6 +33,7 @@ struct Case {
     loses_leader: bool,
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn parked_calls_of_a_client_stall_no_other() {
     for_each_seed(async |served, case, random| {

@@ -59,6 +59,7 @@ fn calls_in(source: &str, with_hidden: bool) -> Vec<String> {
     calls
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_call_has_a_row() {
     let paths = SOURCES.iter().map(|path| root().join(path));

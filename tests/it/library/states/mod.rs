@@ -57,6 +57,7 @@ enum Timing {
     Waiting,
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn calls_wait_for_a_state_that_passes() {
     use {State::*, Timing::*};
@@ -70,16 +71,19 @@ async fn calls_wait_for_a_state_that_passes() {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn calls_fail_at_their_deadline_in_a_lasting_outage_and_loops_go_on() {
     check(&both_timings(&[State::LastingOutage])).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn writes_name_the_cure_for_a_full_member_and_loops_work_after_it() {
     check(&both_timings(&[State::FullDisk, State::FullIndex])).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_node_names_the_end_of_its_member_at_once_and_a_client_moves_on() {
     check(&both_timings(&[State::Failed, State::Removed, State::ShutDown])).await;

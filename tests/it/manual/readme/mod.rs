@@ -21,6 +21,7 @@ mod program {
 /// The commands that this test cannot run, because they provide the binary under test.
 const SET_UP: [&str; 3] = ["make demo ", "make test ", "export PATH="];
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_commands_work_from_top_to_bottom_in_one_directory() {
     let scripts = README.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
@@ -32,6 +33,7 @@ async fn the_commands_work_from_top_to_bottom_in_one_directory() {
 }
 
 /// The program keeps its data in the working directory, so it runs in a process of its own.
+#[test_tag::tag(slow)]
 #[test]
 fn the_program_prints_what_the_readme_says() {
     if env::var_os(IS_PROGRAM).is_some() {

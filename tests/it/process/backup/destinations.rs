@@ -61,6 +61,7 @@ impl Shell {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_is_streamed_to_what_is_not_a_plain_file() {
     needs::require!(tool("bash"));
@@ -83,6 +84,7 @@ async fn a_backup_is_streamed_to_what_is_not_a_plain_file() {
     assert_eq!(shell.count(), 2, "only the link and the pipe");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_that_cannot_carry_the_backup_is_an_error() {
     needs::require!(tool("bash"), script());
@@ -98,6 +100,7 @@ async fn a_stream_that_cannot_carry_the_backup_is_an_error() {
     assert_eq!(shell.count(), 0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn links_are_kept_and_directories_are_refused() {
     needs::require!(tool("bash"));
@@ -115,6 +118,7 @@ async fn links_are_kept_and_directories_are_refused() {
     assert_eq!(shell.count(), 5);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_and_keys_are_private_whatever_the_umask() {
     needs::require!(tool("bash"));
@@ -132,6 +136,7 @@ async fn backups_and_keys_are_private_whatever_the_umask() {
     assert_eq!((shell.mode("shared"), shell.mode("shared/backup")), (0o755, 0o600));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_backup_leaves_nothing_behind() {
     needs::require!(tool("bash"));

@@ -58,6 +58,7 @@ async fn assert_restored(cluster: &Cluster, hash: &str, saved: &Value) {
     assert!(lease.stdout.contains("leased"), "{lease:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_taken_during_writes_bootstraps_a_new_cluster() {
     let (_dir, file) = backup_file();
@@ -100,6 +101,7 @@ async fn a_backup_taken_during_writes_bootstraps_a_new_cluster() {
     assert!(rescued["revision"].as_u64() > saved["revision"].as_u64(), "{rescued} after {saved}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_whose_tokens_could_be_repeated_prints_a_safe_bump() {
     let ((_dir, old), (_other_dir, new)) = (backup_file(), backup_file());
@@ -131,6 +133,7 @@ async fn a_restore_whose_tokens_could_be_repeated_prints_a_safe_bump() {
     assert!(restore(&new, &["--bump-revision", "1000000"]).await.1.contains("repeat this restore"));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bump_keeps_revisions_short_and_rising_through_a_restore_and_a_recovery() {
     let put = async |cluster: &Cluster| {
@@ -163,6 +166,7 @@ async fn a_bump_keeps_revisions_short_and_rising_through_a_restore_and_a_recover
     assert!((5000..5100).contains(&(third - second)), "{third} after {second}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_backup_or_a_non_empty_directory_is_refused() {
     let (dir, file) = backup_file();
@@ -189,6 +193,7 @@ async fn a_damaged_backup_or_a_non_empty_directory_is_refused() {
 
 /// Regression: the client sent its timeout to the member, which treated it as a deadline for the whole
 /// stream.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_may_take_longer_than_its_timeout() {
     const TIMEOUT: Duration = Duration::from_secs(1);
@@ -223,6 +228,7 @@ async fn write_and_record_time(cluster: &Cluster, file: &Path, value: &str) -> u
     .await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_earlier_state_can_be_restored_by_revision_and_by_time() {
     let (_dir, file) = backup_file();
@@ -267,6 +273,7 @@ async fn an_earlier_state_can_be_restored_by_revision_and_by_time() {
     assert!(between.stderr.contains("this leaves out revision"), "{between:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn undoing_a_delete_or_an_overwrite_brings_back_the_time_to_live() {
     let ((_dir, file), one) = (backup_file(), || Spec { members: 1, ..Spec::default() });
@@ -314,6 +321,7 @@ async fn backups_made(cluster: &Cluster) -> BTreeMap<u64, u64> {
     made
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn another_member_takes_over_periodic_backups_when_the_one_making_them_dies() {
     const KEPT: usize = 2;
@@ -342,6 +350,7 @@ async fn another_member_takes_over_periodic_backups_when_the_one_making_them_die
     makes(&cluster, before + 2).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_newest_periodic_backup_is_kept_whatever_else_is_in_the_directory() {
     let (dir, _) = backup_file();
@@ -364,6 +373,7 @@ async fn the_newest_periodic_backup_is_kept_whatever_else_is_in_the_directory() 
     assert!(dir.path().join("loop").is_symlink());
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_periodic_backup_that_fails_is_reported_and_does_no_harm() {
     let flags = ["--backup-to", "/dev/null/backups", "--backup-every", "2s"].map(str::to_owned).to_vec();
@@ -380,6 +390,7 @@ async fn a_periodic_backup_that_fails_is_reported_and_does_no_harm() {
     cluster.cli(&["put", "k", "v"]).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn an_unsupported_backup_location_is_refused() {
     let unknown = cli::run(&["backup", "inspect", "ftp://host/x"]).expect(2);
@@ -398,6 +409,7 @@ async fn read_slowly<T>(stream: impl Stream<Item = Result<T, Error>> + Unpin, pa
     slow.try_collect().await.expect("a complete stream")
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_restored_with_a_different_member_list_does_not_start() {
     let (_dir, file) = backup_file();
@@ -411,6 +423,7 @@ async fn a_member_restored_with_a_different_member_list_does_not_start() {
     assert!(refused.code != Some(0) && refused.stderr.contains("restored for the members"), "{refused:?}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_name_of_a_file_does_not_change_the_kind_of_its_error() {
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -32,6 +32,7 @@ fn in_service(id: u8, line: &str, network: [u8; 3], dir: &Path) -> Command {
     command
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn no_service_asks_a_registry_for_the_image() {
     let file = YamlLoader::load_from_str(&read("deploy/container/compose.yaml")).expect("YAML");
@@ -40,6 +41,7 @@ fn no_service_asks_a_registry_for_the_image() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_services_form_a_cluster_and_each_health_check_judges_only_its_own() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -235,6 +235,7 @@ impl Pods {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn pods_find_each_other_by_name_over_tls_and_follow_a_pod_that_moves() {
     needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT));
@@ -270,6 +271,7 @@ async fn pods_find_each_other_by_name_over_tls_and_follow_a_pod_that_moves() {
     assert_eq!(pods.client(3, &["get", "greeting", "--consistency", "eventual", "--route", "3"]), "hello\n");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_volume_heals_twice() {
     needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT));
@@ -284,6 +286,7 @@ async fn a_lost_volume_heals_twice() {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_guide_scales_up_and_down() {
     needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT));
@@ -302,6 +305,7 @@ async fn the_guide_scales_up_and_down() {
     assert!(members.matches("voter").count() == 3 && !members.contains(&host_name(4)), "{members}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_guide_restores_a_backup_and_recovers_from_one_volume() {
     needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT), tool("bash"));
@@ -338,6 +342,7 @@ async fn the_guide_restores_a_backup_and_recovers_from_one_volume() {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn pods_that_had_ids_and_members_keep_their_ids() {
     needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT));
@@ -364,11 +369,13 @@ async fn pods_that_had_ids_and_members_keep_their_ids() {
 }
 
 /// Kubernetes refuses `OnDelete` beside the `rollingUpdate` that it has stored for a manifest without a strategy.
+#[test_tag::tag(slow)]
 #[test]
 fn the_manifest_deletes_a_stored_rolling_update() {
     assert!(stateful_set("quorate.yaml")["spec"]["updateStrategy"]["rollingUpdate"].is_null());
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn no_node_gets_two_members() {
     let template = &stateful_set("quorate.yaml")["spec"]["template"];
@@ -378,6 +385,7 @@ fn no_node_gets_two_members() {
     assert_eq!(rule["labelSelector"]["matchLabels"], template["metadata"]["labels"]);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_changed_template_stops_no_pod() {
     assert_eq!(stateful_set("quorate.yaml")["spec"]["updateStrategy"]["type"].as_str(), Some("OnDelete"));

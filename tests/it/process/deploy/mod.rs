@@ -93,6 +93,7 @@ fn installed_program(line: &str) -> Vec<String> {
     words.collect()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_systemd_unit_starts_and_stops_a_member() {
     let (dir, host) = (tempfile::tempdir().expect("a directory"), address(network(), 1));
@@ -116,6 +117,7 @@ async fn the_systemd_unit_starts_and_stops_a_member() {
     assert_eq!(member.stop(stop_time).await, Some(0));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_container_starts_a_member() {
     let (dir, host) = (tempfile::tempdir().expect("a directory"), address(network(), 1));
@@ -132,6 +134,7 @@ async fn the_container_starts_a_member() {
     assert!(dir.path().join("data/log").is_dir(), "the data must be in the volume");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_debian_package_installs_what_the_service_starts() {
     // `make install-test` installs the real package. Here, its script must at least mention each file.

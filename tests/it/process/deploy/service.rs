@@ -28,6 +28,7 @@ async fn await_message(socket: &UnixDatagram, parts: &[&str]) {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_status_line_names_the_member_that_is_missing() {
     let mut cluster = Cluster::prepare(Spec { members: 2, ..Spec::default() }).await;
@@ -46,6 +47,7 @@ async fn the_status_line_names_the_member_that_is_missing() {
     await_message(&socket, &["STATUS=running\n"]).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_is_ready_only_with_a_quorum() {
     let unit = systemd(&read("deploy/systemd/quorate.service"));
@@ -68,6 +70,7 @@ async fn a_member_is_ready_only_with_a_quorum() {
     cluster.cli_at(1, &["put", "key", "value"]).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_setting_that_names_an_unusable_file_prevents_a_restart() {
     let unit = systemd(&read("deploy/systemd/quorate.service"));
@@ -81,6 +84,7 @@ async fn a_setting_that_names_an_unusable_file_prevents_a_restart() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_that_contradicts_the_settings_prevents_a_restart() {
     let mut cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -94,6 +98,7 @@ async fn a_data_directory_that_contradicts_the_settings_prevents_a_restart() {
     assert!(cli::finish(command).expect(2).stderr.contains("belongs to member 2"));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn only_lines_for_the_journal_begin_with_their_priority() {
     let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
@@ -119,6 +124,7 @@ async fn only_lines_for_the_journal_begin_with_their_priority() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_error_that_the_sandbox_causes_names_the_setting_of_the_unit() {
     needs::require!(probed(

@@ -40,6 +40,7 @@ fn launch_with(cluster: &mut Cluster, library: &Path) {
     cluster.spawn(1, serve);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn with_the_locks_of_nfs() {
     needs::require!(tool("cc"));
@@ -50,6 +51,7 @@ async fn with_the_locks_of_nfs() {
     assert_has_its_data(&cluster).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn after_an_overlay_has_refused_to_move_its_data() {
     needs::require!(tool("cc"));
@@ -68,6 +70,7 @@ async fn after_an_overlay_has_refused_to_move_its_data() {
     assert_has_its_data(&cluster).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn after_an_earlier_release_has_moved_only_the_identity_on_an_overlay() {
     needs::require!(tool("cc"));
@@ -82,6 +85,7 @@ async fn after_an_earlier_release_has_moved_only_the_identity_on_an_overlay() {
     assert_has_its_data(&cluster).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn with_a_damaged_state_on_an_overlay() {
     needs::require!(tool("cc"));
@@ -109,6 +113,7 @@ fn litter(dir: &Path) {
     fs::create_dir(dir.join("@eaDir")).unwrap();
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn with_files_of_other_programs_in_every_folder() {
     let mut cluster = stopped_member().await;

@@ -41,6 +41,7 @@ async fn renewal_error(member: &NodeClient) -> v1::ErrorDetail {
     responses.message().await.unwrap().unwrap().error.unwrap()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn it_refuses_reads_writes_and_renewals_without_waiting_until_it_has_a_leader_again() {
     let (cluster, follower) = cluster_and_follower().await;
@@ -65,6 +66,7 @@ async fn it_refuses_reads_writes_and_renewals_without_waiting_until_it_has_a_lea
     eventually("it serves again", SOON, async || member.put("k", "v").await.map_err(|e| e.to_string())).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_read_that_times_out_does_not_claim_to_have_written() {
     let cluster = Cluster::start(Spec { proxied: true, ..Spec::stable_leader() }).await;
@@ -83,6 +85,7 @@ async fn await_status(updates: &mut Streaming<HealthCheckResponse>, wanted: Serv
     timeout(SOON, arrival).await.unwrap_or_else(|_| panic!("the status did not become {wanted:?}"));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_health_check_of_the_service_config_fails_while_the_released_names_pass() {
     let (mut cluster, follower) = cluster_and_follower().await;
@@ -111,6 +114,7 @@ async fn the_health_check_of_the_service_config_fails_while_the_released_names_p
     await_status(&mut updates, ServingStatus::NotServing).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_leader_with_a_quorum_passes_the_check_of_the_leaders_config() {
     let cluster = Cluster::start(Spec { proxied: true, ..Spec::stable_leader() }).await;

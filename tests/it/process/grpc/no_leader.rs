@@ -45,6 +45,7 @@ async fn assert_reports_no_leader(cluster: &Cluster, id: u64) {
     assert!(shown.contains(&format!("member {id} has no leader")), "{shown}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_old_leader_and_its_followers_report_a_lost_quorum_even_after_a_restart() {
     let mut cluster = Cluster::start(Spec { proxied: true, ..Spec::default() }).await;
@@ -65,6 +66,7 @@ async fn the_old_leader_and_its_followers_report_a_lost_quorum_even_after_a_rest
     cluster.leader().await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_without_progress_reports_learn_that_their_member_is_cut_off_and_back() {
     let cluster = Cluster::start(Spec { proxied: true, ..Spec::default() }).await;

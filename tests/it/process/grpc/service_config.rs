@@ -32,6 +32,7 @@ pub fn config() -> Value {
     serde_json::from_str(CONFIG).unwrap()
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_method_is_repeated_unless_that_is_unsafe() {
     let mut safe = BTreeSet::new();

@@ -7,6 +7,7 @@ use rustix::process::{Pid, getpgid};
 use super::{Place, as_told, assert_fails};
 use crate::support::cli;
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_cluster_keeps_its_data_through_every_command() {
     let place = Place::new();
@@ -68,6 +69,7 @@ fn a_cluster_keeps_its_data_through_every_command() {
     assert!(!place.dir.exists());
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn commands_may_run_at_the_same_time() {
     let place = &Place::new();

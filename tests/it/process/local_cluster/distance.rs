@@ -26,6 +26,7 @@ fn time_of_a_put(place: &Place) -> Duration {
     (0..3).map(|_| put()).min().unwrap()
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_distance_outlasts_a_partition_and_a_stop_and_can_be_changed() {
     let place = Place::new();
@@ -45,11 +46,13 @@ fn the_distance_outlasts_a_partition_and_a_stop_and_can_be_changed() {
     assert!(!shown.contains("round trip"), "{shown}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_distance_at_which_no_leader_lasts_is_refused() {
     assert_fails(Place::new().start(&["--round-trip", "1s"]), 2, "at most 300ms");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_member_that_takes_seconds_to_respond_still_starts() {
     let place = Place::new();

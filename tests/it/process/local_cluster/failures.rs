@@ -8,6 +8,7 @@ use rustix::process::Signal;
 use super::{Place, assert_fails};
 use crate::support::{SOON, cli, cluster::signal, eventually};
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_port_in_use_is_named_before_anything_is_created() {
     let place = Place::new();
@@ -19,6 +20,7 @@ fn a_port_in_use_is_named_before_anything_is_created() {
     assert!(!place.dir.exists());
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_node_that_exits_at_its_start_stops_the_others() {
     let place = Place::new();
@@ -35,6 +37,7 @@ fn a_node_that_exits_at_its_start_stops_the_others() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn nodes_inherit_variables() {
     let place = Place::new();
@@ -43,6 +46,7 @@ fn nodes_inherit_variables() {
     assert_fails(cli::finish(start), 3, "stopped during startup: invalid value 'soon'");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_interrupted_start_stops_its_nodes() {
     let place = Place::new();
@@ -63,6 +67,7 @@ async fn an_interrupted_start_stops_its_nodes() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn bad_arguments_are_refused() {
     let place = Place::new();

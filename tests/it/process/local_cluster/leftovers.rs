@@ -5,6 +5,7 @@ use std::fs;
 use super::{Place, assert_fails};
 use crate::support::cli;
 
+#[test_tag::tag(slow)]
 #[test]
 fn nodes_inherit_no_descriptors_and_stop_without_their_directory() {
     let place = Place::new();
@@ -22,6 +23,7 @@ fn nodes_inherit_no_descriptors_and_stop_without_their_directory() {
     assert_eq!(place.processes(), [""; 0]);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_relay_ends_with_the_last_node() {
     let place = Place::new();

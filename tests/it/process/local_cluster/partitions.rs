@@ -13,11 +13,13 @@ fn assert_stale_read(place: &Place, line: &str) {
     assert!(shown.ends_with("after healing: green\n"), "{shown}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_example_shows_a_stale_read_inside_run() {
     assert_stale_read(&Place::new(), r#"quorate cluster run -- "$0""#);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_started_cluster_can_be_cut_after_a_restart() {
     let place = Place::new();
@@ -31,6 +33,7 @@ fn a_started_cluster_can_be_cut_after_a_restart() {
     assert_eq!([0, 1, 2].map(|at| status["nodes"][at]["isolated"].clone()), [true, false, true]);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn an_isolated_follower_keeps_no_write_waiting() {
     let place = Place::new();
@@ -45,6 +48,7 @@ fn an_isolated_follower_keeps_no_write_waiting() {
     cli::run(&["put", "key", "value", "--endpoints", &isolated_first, "--timeout", "30s"]).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn five_members_split_into_two_and_three_whichever_side_is_named() {
     let place = Place::new();
@@ -70,6 +74,7 @@ fn five_members_split_into_two_and_three_whichever_side_is_named() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_member_leaves_its_group_when_it_is_isolated_again() {
     let place = Place::new();
@@ -88,6 +93,7 @@ fn a_member_leaves_its_group_when_it_is_isolated_again() {
     assert_eq!(groups, ["isolated", "isolated with member 3", "isolated with member 2"]);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn direct_links_cannot_be_cut() {
     let place = Place::new();

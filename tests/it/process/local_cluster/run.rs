@@ -25,6 +25,7 @@ fn spawn(place: &Place, script: &str) -> Child {
     child
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn twenty_runs_at_once_have_a_cluster_each() {
     let place = Place::new();
@@ -47,6 +48,7 @@ fn twenty_runs_at_once_have_a_cluster_each() {
     assert!(names_in(place.parent.path()).iter().all(|name| name.ends_with(".up")));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn nothing_stays_after_sigkill() {
     let place = Place::new();
@@ -60,6 +62,7 @@ async fn nothing_stays_after_sigkill() {
     assert_eq!(names_in(place.parent.path()), [""; 0]);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_command_gets_signals_and_decides_the_exit_code() {
     let place = Place::new();
@@ -70,6 +73,7 @@ fn the_command_gets_signals_and_decides_the_exit_code() {
     assert_eq!([place.processes(), names_in(place.parent.path())], [[""; 0]; 2]);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_named_directory_is_kept_and_not_used_twice() {
     let place = Place::new();
@@ -86,6 +90,7 @@ const INHERITED: &str = "AUDIT_ BACKUP_ CLIENT_BYTES_MAX CLOCK_DRIFT_MAX CONNECT
     INFLIGHT_ KEY_BYTES_MAX LEASE LOCAL_READS LOCK_PERMITS_MAX LOG OTLP_ PEER_NETWORK_TRUSTED RANGE_ REQUEST_BYTES_MAX SESSIONS_MAX \
     SHUTDOWN_TIMEOUT SNAPSHOT_LOG_BYTES STALENESS_INTERVAL THREADS TIMEOUT_MAX TOKEN_TTL TXN_ VALUE_ VOTERS_MAX WATCH";
 
+#[test_tag::tag(slow)]
 #[test]
 fn no_variable_of_a_replica_breaks_the_cluster() {
     let place = Place::new();

@@ -18,6 +18,7 @@ fn script(place: &Place, arguments: &[&str]) -> Done {
     cli::finish(command(place, arguments))
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_script_runs_a_cluster_with_tls() {
     needs::require!(tool("bash"));
@@ -59,6 +60,7 @@ fn the_script_runs_a_cluster_with_tls() {
     assert_eq!(script(&place, &["clean"]).expect(0).stdout, format!("deleted {dir}\n"));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_script_reports_failures_in_its_own_name() {
     needs::require!(tool("bash"));
@@ -72,6 +74,7 @@ fn the_script_reports_failures_in_its_own_name() {
     script(&place, &["stop"]).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_script_builds_a_binary_only_if_there_is_none() {
     needs::require!(tool("bash"));

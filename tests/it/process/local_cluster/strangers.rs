@@ -21,6 +21,7 @@ async fn pretend(place: &Place, data_dir: &str) -> Process {
     process
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_stale_pid_file_leads_to_no_signal() {
     let (place, other) = (Place::new(), Place::new());
@@ -40,6 +41,7 @@ async fn a_stale_pid_file_leads_to_no_signal() {
     assert!(!own.is_alive());
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn clean_deletes_only_the_files_of_a_cluster() {
     let place = Place::new();

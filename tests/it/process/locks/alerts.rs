@@ -25,6 +25,7 @@ fn alerts(jobs: &Jobs) -> cli::Done {
     cli::finish(shell)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_missed_job_a_missing_leader_and_an_outage_raise_alerts() {
     needs::require!(tool("bash"), tool("jq"));

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::candidate::{Candidate, NAME, one_member};
 use crate::support::{SOON, cli, eventually, load::connect, ports};
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_busy_lock_has_an_exit_code_of_its_own() {
     let mut cluster = one_member().await;
@@ -36,6 +37,7 @@ async fn a_busy_lock_has_an_exit_code_of_its_own() {
     cluster.cli(&[&standby[..], &job[..]].concat()).expect(3);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_outage_that_begins_during_the_wait_is_not_a_busy_lock() {
     let mut cluster = one_member().await;
@@ -49,6 +51,7 @@ async fn an_outage_that_begins_during_the_wait_is_not_a_busy_lock() {
     waiter.exits_with(3).await;
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn options_that_could_have_no_effect_are_refused() {
     for (arguments, named) in [
@@ -67,6 +70,7 @@ fn options_that_could_have_no_effect_are_refused() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_wait_outlasts_an_outage() {
     let mut cluster = one_member().await;
@@ -78,6 +82,7 @@ async fn the_wait_outlasts_an_outage() {
     job.exits_with(0).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_waiter_says_once_that_it_has_lost_the_cluster_and_once_that_it_is_back() {
     let mut cluster = one_member().await;

@@ -93,6 +93,7 @@ async fn held_lock(api: Api) -> (Cluster, NodeId, NodeId, Client) {
     (cluster, leader, leader % 3 + 1, client)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_two_apis_share_one_queue() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -122,6 +123,7 @@ async fn the_two_apis_share_one_queue() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_late_clean_up_of_a_stalled_member_spares_the_grant_of_a_retry() {
     for api in [Api::Native, Api::Etcd] {
@@ -142,6 +144,7 @@ async fn the_late_clean_up_of_a_stalled_member_spares_the_grant_of_a_retry() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_fails_as_its_turn_comes_does_not_hold_the_lock() {
     for api in [Api::Native, Api::Etcd] {
@@ -157,6 +160,7 @@ async fn a_call_that_fails_as_its_turn_comes_does_not_hold_the_lock() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_calls_of_a_member_that_dies_or_restarts_leave_the_queue() {
     let (mut cluster, _, follower, client) = held_lock(Api::Etcd).await;
@@ -175,6 +179,7 @@ async fn the_calls_of_a_member_that_dies_or_restarts_leave_the_queue() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_free_lock_takes_one_log_entry() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

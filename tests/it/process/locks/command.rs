@@ -14,6 +14,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tokio::time::sleep;
 
+use super::candidate::one_member;
 use crate::support::{
     SOON,
     cli::{Watchdog, command, finish},
@@ -78,6 +79,7 @@ pub(super) async fn written_line(path: &Path) -> String {
     .await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn lock_runs_a_command_with_key_and_token_and_returns_its_exit_code() {
     let cluster = Cluster::three().await;
@@ -104,6 +106,7 @@ async fn lock_runs_a_command_with_key_and_token_and_returns_its_exit_code() {
 
 /// Under some container runtimes, a process's group and session have no id inside the container's PID
 /// namespace.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn lock_works_without_a_process_group_id_or_session_id() {
     let isolated = ["--map-root-user", "--pid", "--fork", "--mount-proc"];
@@ -116,6 +119,7 @@ async fn lock_works_without_a_process_group_id_or_session_id() {
     finish(lock).expect(7);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn waiters_are_listed_and_served_in_order_or_time_out() {
     let cluster = Cluster::three().await;
@@ -148,6 +152,7 @@ async fn waiters_are_listed_and_served_in_order_or_time_out() {
     assert!(key.ends_with('s') && token.parse::<u64>().ok() > held["fencing_token"].as_u64(), "{second}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_interrupted_wait_is_not_reported_as_a_timeout() {
     let cluster = Cluster::three().await;
@@ -162,6 +167,7 @@ async fn an_interrupted_wait_is_not_reported_as_a_timeout() {
     assert_eq!(waiter.exit_code(), Some(1));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_signal_terminates_the_command_and_all_its_descendants() {
     let cluster = Cluster::three().await;
@@ -195,6 +201,7 @@ async fn lock_with_descendant(cluster: &Cluster, arguments: &[&str], dir: &Path)
     (holder, descendant)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn every_catchable_signal_terminates_the_command() {
     let cluster = Cluster::three().await;
@@ -210,6 +217,7 @@ async fn every_catchable_signal_terminates_the_command() {
 }
 
 /// The lock is free once its lease expires. By then, all of the former holder's processes must be gone.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_command_does_not_outlive_a_holder_that_is_killed_or_stopped() {
     let cluster = Cluster::three().await;
@@ -222,6 +230,7 @@ async fn a_command_does_not_outlive_a_holder_that_is_killed_or_stopped() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn descendants_in_other_groups_do_not_outlive_a_holder_that_is_killed_or_stopped() {
     let cluster = Cluster::three().await;
@@ -243,6 +252,7 @@ pub(super) fn assert_gone_before_next_holder(cluster: &Cluster, lock: &str, pid:
     assert_eq!(next.stdout.trim(), "gone", "process {pid} is running alongside the next holder");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn descendants_of_a_command_do_not_outlive_the_lock() {
     let cluster = Cluster::three().await;
@@ -253,6 +263,7 @@ async fn descendants_of_a_command_do_not_outlive_the_lock() {
 }
 
 /// `timeout` and shells with job control move processes into their own process groups.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn descendants_in_other_groups_do_not_outlive_the_lock() {
     needs::require!(tool("bash"));
@@ -275,6 +286,7 @@ async fn descendants_in_other_groups_do_not_outlive_the_lock() {
 }
 
 /// The kernel truncates a process name to 15 bytes, even in the middle of a character.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_descendant_whose_name_is_not_utf8_does_not_outlive_the_lock() {
     needs::require!(tool("bash"));
@@ -299,6 +311,7 @@ async fn a_descendant_whose_name_is_not_utf8_does_not_outlive_the_lock() {
 }
 
 /// In `quorate lock … > >(gzip)`, the shell makes `gzip` a child of `quorate`, which must not kill it.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_child_that_the_command_did_not_start_outlives_the_lock() {
     needs::require!(tool("bash"));
@@ -313,6 +326,7 @@ async fn a_child_that_the_command_did_not_start_outlives_the_lock() {
 }
 
 /// Regression: `lock` exited with code 0 when it failed to print a status message.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_closed_stderr_does_not_change_the_exit_code() {
     let cluster = Cluster::three().await;
@@ -324,6 +338,7 @@ async fn a_closed_stderr_does_not_change_the_exit_code() {
     assert_eq!(late.stderr(writer).status().expect("the program starts").code(), Some(1));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_command_with_a_long_lease_may_clean_up_after_a_signal() {
     let cluster = Cluster::three().await;
@@ -345,9 +360,10 @@ pub(super) fn is_running(pid: u32) -> bool {
     state.rsplit(") ").next().is_some_and(|rest| !rest.is_empty() && !rest.starts_with('Z'))
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_ignores_signals_is_killed_before_its_lock_expires() {
-    let cluster = super::candidate::one_member().await;
+    let cluster = one_member().await;
     let script = "trap '' TERM; echo $$; exec sleep 600";
     let (lock, network) =
         quorate_by_proxy(&cluster, &["lock", "stubborn", "--ttl", "4s", "--", "sh", "-c", script]).await;
@@ -359,9 +375,10 @@ async fn a_command_that_ignores_signals_is_killed_before_its_lock_expires() {
     assert_eq!(holder.exit_code(), Some(3));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_signal_just_after_the_end_of_the_command_leaves_no_lock() {
-    let cluster = super::candidate::one_member().await;
+    let cluster = one_member().await;
     let arguments = ["lock", "job", "--ttl", "1h", "--", "sh", "-c", "echo $$; read line"];
     let (mut lock, network) = quorate_by_proxy(&cluster, &arguments).await;
     lock.stdin(Stdio::piped());
@@ -382,6 +399,7 @@ async fn a_signal_just_after_the_end_of_the_command_leaves_no_lock() {
     cluster.cli(&["lock", "inspect", "job"]).expect(1);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn elected_leaders_are_printed_by_observe() {
     let cluster = Cluster::three().await;

@@ -62,23 +62,27 @@ async fn outage_in_the_queue(begin_outage: fn(&mut Cluster)) {
     assert_eq!(locked.err(), Some(Error::deadline(quorate_types::phrases::THE_LOCK)));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_wait_ends_on_time_if_the_members_are_dead() {
     let error = outage_from_the_start(|cluster| cluster.kill(1)).await;
     assert!(matches!(error, Error::Connection { .. } | Error::Deadline { .. }), "{error:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_wait_ends_on_time_if_the_members_are_paused_and_its_write_stays_unknown() {
     let error = outage_from_the_start(|cluster| cluster.pause(1)).await;
     assert!(error.maybe_committed(), "{error:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_wait_ends_on_time_if_the_members_die_meanwhile() {
     outage_in_the_queue(|cluster| cluster.kill(1)).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_wait_ends_on_time_if_the_members_are_paused_meanwhile() {
     outage_in_the_queue(|cluster| cluster.pause(1)).await;

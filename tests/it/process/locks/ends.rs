@@ -14,6 +14,7 @@ use crate::support::{
 
 const LONG: Duration = Duration::from_secs(600);
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revocation_in_steps_is_answered_after_the_last() {
     let cluster = Cluster::start(Spec::stable_leader()).await;
@@ -34,6 +35,7 @@ async fn a_revocation_in_steps_is_answered_after_the_last() {
     assert_eq!((revoked.result.deleted, left), (3001, 0));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_holders_lease_runs_out_while_leaders_keep_changing_and_a_live_one_does_not() {
     const TTL: Duration = Duration::from_secs(8);
@@ -64,6 +66,7 @@ async fn a_dead_holders_lease_runs_out_while_leaders_keep_changing_and_a_live_on
     assert!(client.get("holder/2").await.expect("a read").value().is_some());
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn an_ordinary_key_with_a_time_to_live_holds_no_lock_and_is_restored() {
     let (dir, one) = (tempfile::tempdir().expect("a directory"), || Spec { members: 1, ..Spec::default() });
@@ -92,6 +95,7 @@ async fn an_ordinary_key_with_a_time_to_live_holds_no_lock_and_is_restored() {
     assert!(update.to_string().contains("comes from a backup"), "{update}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn no_grant_is_valid_after_a_restore() {
     let (dir, one) = (tempfile::tempdir().expect("a directory"), || Spec { members: 1, ..Spec::default() });

@@ -64,6 +64,7 @@ impl Seen {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_waiter_gets_the_lock_and_tokens_grow_while_members_are_killed() {
     let wanted = setting("QUORATE_HANDOVERS", 30);

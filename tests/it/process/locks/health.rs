@@ -34,6 +34,7 @@ async fn all_exit(pids: &[String]) {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_lock_is_held_only_while_an_external_service_is_healthy() {
     let cluster = one_member().await;
@@ -52,6 +53,7 @@ async fn a_lock_is_held_only_while_an_external_service_is_healthy() {
     queue_of(&cluster, 0).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_unhealthy_waiter_leaves_the_queue_and_comes_back() {
     let cluster = one_member().await;
@@ -67,6 +69,7 @@ async fn an_unhealthy_waiter_leaves_the_queue_and_comes_back() {
     waiter.exits_with(7).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_waiter_whose_last_check_failed_passes_the_lock_on() {
     let cluster = one_member().await;
@@ -84,6 +87,7 @@ async fn a_waiter_whose_last_check_failed_passes_the_lock_on() {
     assert!(!waiter.file("ran").exists());
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn only_failures_in_a_row_count() {
     let cluster = one_member().await;
@@ -95,6 +99,7 @@ async fn only_failures_in_a_row_count() {
     assert_eq!(holder.lines("checks", 0).await.len(), 10);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_command_gets_time_to_start_and_is_announced_once_it_is_healthy() {
     let cluster = one_member().await;
@@ -111,6 +116,7 @@ async fn a_command_gets_time_to_start_and_is_announced_once_it_is_healthy() {
     leader.leads_after(token).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_command_that_never_becomes_healthy_gives_up_the_lock() {
     let cluster = one_member().await;
@@ -118,6 +124,7 @@ async fn a_command_that_never_becomes_healthy_gives_up_the_lock() {
     queue_of(&cluster, 0).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_unhealthy_leader_hands_over_and_campaigns_again_when_it_recovers() {
     let cluster = one_member().await;
@@ -136,6 +143,7 @@ async fn an_unhealthy_leader_hands_over_and_campaigns_again_when_it_recovers() {
 /// A check that hangs in two process groups, because `timeout` creates one of its own.
 const HANGS: &str = "echo $$ >> pids; timeout 600 sh -c 'echo $$ >> pids; exec sleep 600'; true";
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_check_that_hangs_fails_and_is_killed() {
     let cluster = one_member().await;
@@ -146,6 +154,7 @@ async fn a_check_that_hangs_fails_and_is_killed() {
     queue_of(&cluster, 0).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_check_does_not_outlive_a_holder_that_is_killed() {
     let cluster = one_member().await;
@@ -155,6 +164,7 @@ async fn a_check_does_not_outlive_a_holder_that_is_killed() {
     all_exit(&pids).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_running_check_is_not_a_leftover_of_the_command() {
     let cluster = one_member().await;

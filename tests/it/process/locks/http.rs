@@ -56,6 +56,7 @@ async fn next_leader(candidates: &[Candidate], earlier: u64) -> (usize, u64) {
     .await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn only_the_leader_answers_200_and_a_signal_hands_over() {
     let cluster = one_member().await;
@@ -79,6 +80,7 @@ async fn only_the_leader_answers_200_and_a_signal_hands_over() {
     queue_of(&cluster, 1).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn two_never_answer_200_while_leaders_are_killed_and_paused() {
     let cluster = one_member().await;
@@ -106,6 +108,7 @@ async fn two_never_answer_200_while_leaders_are_killed_and_paused() {
     paused.leads_after(token).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_leader_stops_answering_200_before_it_resigns() {
     let cluster = one_member().await;
@@ -130,6 +133,7 @@ async fn a_leader_stops_answering_200_before_it_resigns() {
     leader.exits_with(0).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_command_is_restarted_after_each_loss_until_it_exits_by_itself() {
     let cluster = one_member().await;
@@ -151,6 +155,7 @@ async fn the_command_is_restarted_after_each_loss_until_it_exits_by_itself() {
     queue_of(&cluster, 0).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_command_that_the_watchdog_ended_during_a_pause_is_restarted() {
     let cluster = one_member().await;
@@ -165,6 +170,7 @@ async fn a_command_that_the_watchdog_ended_during_a_pause_is_restarted() {
     leader.lines("starts", starts + 1).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_candidate_outlasts_an_outage_of_the_cluster() {
     let mut cluster = one_member().await;
@@ -177,6 +183,7 @@ async fn a_candidate_outlasts_an_outage_of_the_cluster() {
     candidate.leads_after(token).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn silent_and_slow_clients_do_not_block_the_endpoint() {
     let cluster = one_member().await;
@@ -198,6 +205,7 @@ async fn silent_and_slow_clients_do_not_block_the_endpoint() {
     assert_eq!(status(newest).await, 200);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn errors_that_cannot_heal_end_the_candidate() {
     let cluster = one_member().await;

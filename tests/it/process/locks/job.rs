@@ -88,6 +88,7 @@ fn break_lock(jobs: &Jobs, by_lease: bool) {
     jobs.cluster.cli(&command).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_step_in_another_session_does_not_outlive_the_lock() {
     needs::require!(tool("bash"), setsid());
@@ -99,6 +100,7 @@ async fn a_step_in_another_session_does_not_outlive_the_lock() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_daemon_is_spared_only_after_a_normal_exit() {
     needs::require!(tool("bash"), setsid());
@@ -117,6 +119,7 @@ async fn a_daemon_is_spared_only_after_a_normal_exit() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_background_job_of_su_is_no_daemon() {
     needs::require!(tool("bash"), setsid());
@@ -139,6 +142,7 @@ async fn a_background_job_of_su_is_no_daemon() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_lock_that_is_broken_ends_the_command_long_before_the_next_renewal() {
     needs::require!(tool("bash"), setsid());
@@ -153,6 +157,7 @@ async fn a_lock_that_is_broken_ends_the_command_long_before_the_next_renewal() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_broken_lock_ends_the_command_of_a_holder_that_is_killed_or_stopped() {
     needs::require!(tool("bash"));
@@ -173,6 +178,7 @@ async fn a_broken_lock_ends_the_command_of_a_holder_that_is_killed_or_stopped() 
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_holder_that_was_stopped_reports_what_its_watchdog_has_ended_in_time() {
     needs::require!(tool("bash"));
@@ -198,6 +204,7 @@ async fn a_holder_that_was_stopped_reports_what_its_watchdog_has_ended_in_time()
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_command_that_obeys_the_watchdog_has_not_succeeded() {
     needs::require!(tool("bash"));
@@ -216,6 +223,7 @@ async fn a_command_that_obeys_the_watchdog_has_not_succeeded() {
 }
 
 /// systemd signals all processes of a unit, and a busy machine lets the command react first.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_command_that_is_signalled_together_with_its_holder_has_not_succeeded() {
     needs::require!(tool("bash"));
@@ -234,6 +242,7 @@ async fn a_command_that_is_signalled_together_with_its_holder_has_not_succeeded(
     jobs.run(&once, "exit 7").expect(7);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_watchdog_that_was_stopped_spares_the_command_of_a_healthy_holder() {
     needs::require!(tool("bash"));
@@ -252,6 +261,7 @@ async fn a_watchdog_that_was_stopped_spares_the_command_of_a_healthy_holder() {
     assert_eq!(holder.exit_code(), Some(0));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_watchdog_watches_the_lock_with_the_credentials_of_the_holder() {
     needs::require!(tool("bash"));
@@ -282,6 +292,7 @@ async fn the_watchdog_watches_the_lock_with_the_credentials_of_the_holder() {
     kill_and_break(holder, "root:open barley").await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_job_that_cannot_be_ended_is_named_and_keeps_its_lock() {
     needs::require!(tool("bash"));
@@ -309,6 +320,7 @@ async fn a_job_that_cannot_be_ended_is_named_and_keeps_its_lock() {
     assert_eq!(holder.exit_code(), Some(3));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn sigkill_comes_after_the_chosen_time_and_is_announced() {
     needs::require!(tool("bash"));
@@ -322,6 +334,7 @@ async fn sigkill_comes_after_the_chosen_time_and_is_announced() {
 }
 
 /// In an outage, the holder of an outer lock sends such a signal.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_first_signal_does_not_cut_short_a_clean_up_that_has_another_cause() {
     needs::require!(tool("bash"));
@@ -345,6 +358,7 @@ async fn a_first_signal_does_not_cut_short_a_clean_up_that_has_another_cause() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_second_signal_kills_the_command_and_its_leftovers() {
     needs::require!(tool("bash"));
@@ -368,6 +382,7 @@ async fn a_second_signal_kills_the_command_and_its_leftovers() {
 }
 
 /// The shell exits at once, so the service is a leftover. Those of a command that exits by itself get only 3 s.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_service_behind_a_shell_gets_all_of_its_time_to_shut_down() {
     needs::require!(tool("bash"));
@@ -379,6 +394,7 @@ async fn a_service_behind_a_shell_gets_all_of_its_time_to_shut_down() {
     assert_eq!((holder.exit_code(), &*jobs.written()), (None, "drained\n"));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_reload_reaches_the_service_and_ends_neither_a_leader_nor_a_standby() {
     needs::require!(tool("bash"));

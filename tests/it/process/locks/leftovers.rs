@@ -66,6 +66,7 @@ impl Jobs {
 }
 
 /// Regression: the writer was killed as soon as the command exited.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_output_writer_finishes_under_a_lock_and_under_a_leadership() {
     needs::require!(tool("bash"));
@@ -78,6 +79,7 @@ async fn an_output_writer_finishes_under_a_lock_and_under_a_leadership() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_job_without_leftovers_does_not_wait() {
     needs::require!(tool("bash"));
@@ -85,6 +87,7 @@ async fn a_job_without_leftovers_does_not_wait() {
     assert!(done.stderr.is_empty(), "{done:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_writer_that_keeps_working_outlasts_the_grace_period() {
     needs::require!(tool("bash"));
@@ -94,6 +97,7 @@ async fn a_writer_that_keeps_working_outlasts_the_grace_period() {
     assert_eq!(jobs.written().lines().count(), 30, "{done:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_writer_finishes_after_the_leftover_that_kept_its_input_open_is_ended() {
     needs::require!(tool("bash"));
@@ -103,6 +107,7 @@ async fn a_writer_finishes_after_the_leftover_that_kept_its_input_open_is_ended(
     assert!(done.stderr.contains("SIGTERM") && done.stderr.contains("sleep (pid"), "{done:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_writer_that_is_stuck_or_never_finishes_is_ended_with_a_warning() {
     needs::require!(tool("bash"));
@@ -113,6 +118,7 @@ async fn a_writer_that_is_stuck_or_never_finishes_is_ended_with_a_warning() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_leftover_that_ignores_sigterm_is_killed_and_named() {
     needs::require!(tool("bash"));
@@ -127,6 +133,7 @@ async fn a_leftover_that_ignores_sigterm_is_killed_and_named() {
     assert!(!is_running(pid));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_lock_is_held_during_the_wait_until_a_signal_ends_it() {
     needs::require!(tool("bash"));
@@ -141,6 +148,7 @@ async fn the_lock_is_held_during_the_wait_until_a_signal_ends_it() {
     assert!(said.contains("interrupted by a signal"), "{said}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_leftover_does_not_outlive_a_holder_that_is_killed_or_stopped_during_the_wait() {
     needs::require!(tool("bash"));
@@ -152,6 +160,7 @@ async fn a_leftover_does_not_outlive_a_holder_that_is_killed_or_stopped_during_t
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leftover_is_killed_before_a_lock_that_cannot_be_renewed_expires() {
     needs::require!(tool("bash"));

@@ -26,6 +26,7 @@ fn entries(cluster: &Cluster, name: &str) -> Value {
     cluster.cli(&["lock", "inspect", name, "-o", "json"]).json()["entries"].take()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_lock_without_a_value_names_its_process_and_an_election_does_not() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -56,6 +57,7 @@ async fn a_lock_without_a_value_names_its_process_and_an_election_does_not() {
     assert_eq!(cluster.cli(&["lock", "inspect", "job", "-o", "json"]).json()["last_run"]["value"], own);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn many_locks_are_listed_with_few_reads_and_as_inspect_shows_them() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -92,6 +94,7 @@ async fn many_locks_are_listed_with_few_reads_and_as_inspect_shows_them() {
     assert_eq!(cluster.cli(&["locks", "job/0"]).expect(0).stdout, "", "a part of a queue is not a lock");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_holder_that_has_waited_counts_from_its_turn() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

@@ -10,6 +10,7 @@ use crate::support::{cli::finish, needs};
 
 const OVERLAP: &str = "may have held it at the same time";
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_job_that_was_stopped_in_time_is_no_overlap_and_the_outage_is_named() {
     needs::require!(tool("bash"));
@@ -30,6 +31,7 @@ async fn a_job_that_was_stopped_in_time_is_no_overlap_and_the_outage_is_named() 
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_deleted_key_is_an_overlap_even_if_the_job_ends_first() {
     needs::require!(tool("bash"));

@@ -33,6 +33,7 @@ fn inspect(jobs: &Jobs) -> String {
     jobs.cluster.cli(&["lock", "inspect", "job"]).stdout
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_job_runs_again_until_it_has_succeeded() {
     needs::require!(tool("bash"));
@@ -50,6 +51,7 @@ async fn a_job_runs_again_until_it_has_succeeded() {
     jobs.run(&ONCE, "exit 7").expect(7);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_job_outlasts_an_outage_at_its_start_but_not_its_period() {
     needs::require!(tool("bash"));
@@ -81,6 +83,7 @@ async fn a_job_outlasts_an_outage_at_its_start_but_not_its_period() {
     assert_eq!((patient.exit_code(), jobs.written().as_str()), (Some(0), "ran\n"));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn quiet_leaves_out_only_the_notes_of_a_run_that_went_well() {
     needs::require!(tool("bash"));
@@ -112,6 +115,7 @@ async fn queue_of_job(jobs: &Jobs, length: usize) {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_success_counts_only_for_its_own_job() {
     needs::require!(tool("bash"));
@@ -129,6 +133,7 @@ async fn a_success_counts_only_for_its_own_job() {
     jobs.run(&named, "exit 7").expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_standby_succeeds_only_if_the_running_job_is_its_own() {
     needs::require!(tool("bash"));
@@ -144,6 +149,7 @@ async fn a_standby_succeeds_only_if_the_running_job_is_its_own() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_job_whose_leftover_is_ended_fails_but_does_not_run_again() {
     needs::require!(tool("bash"));
@@ -162,6 +168,7 @@ async fn a_job_whose_leftover_is_ended_fails_but_does_not_run_again() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn another_job_that_holds_the_lock_is_not_taken_for_a_runner() {
     needs::require!(tool("bash"));
@@ -173,6 +180,7 @@ async fn another_job_that_holds_the_lock_is_not_taken_for_a_runner() {
     assert!(late.stderr.contains("still due, and the job once per 50years is running"), "{late:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_success_of_an_earlier_release_outlasts_the_runs_of_other_jobs() {
     needs::require!(tool("bash"));
@@ -184,6 +192,7 @@ async fn the_success_of_an_earlier_release_outlasts_the_runs_of_other_jobs() {
     assert!(jobs.run(&ONCE, "exit 7").expect(0).stderr.contains("an earlier release"));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_waiting_host_takes_over_from_a_runner_that_is_killed_or_interrupted() {
     needs::require!(tool("bash"));
@@ -202,6 +211,7 @@ async fn a_waiting_host_takes_over_from_a_runner_that_is_killed_or_interrupted()
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_job_that_hangs_makes_later_periods_fail() {
     needs::require!(tool("bash"));
@@ -217,6 +227,7 @@ async fn a_job_that_hangs_makes_later_periods_fail() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_plain_holder_is_not_taken_for_a_runner() {
     needs::require!(tool("bash"));
@@ -230,6 +241,7 @@ async fn a_plain_holder_is_not_taken_for_a_runner() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn hosts_that_start_together_and_do_not_wait_all_succeed() {
     needs::require!(tool("bash"));
@@ -241,6 +253,7 @@ async fn hosts_that_start_together_and_do_not_wait_all_succeed() {
     assert_eq!(jobs.written(), "ran\n");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_interrupted_job_that_exits_with_0_is_said_to_run_again() {
     needs::require!(tool("bash"));
@@ -250,6 +263,7 @@ async fn an_interrupted_job_that_exits_with_0_is_said_to_run_again() {
     jobs.run(&ONCE, "exit 7").expect(7);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_zone_that_is_mounted_over_the_file_of_utc_is_not_read_as_utc() {
     let jobs = Jobs::new().await;
@@ -270,6 +284,7 @@ async fn a_zone_that_is_mounted_over_the_file_of_utc_is_not_read_as_utc() {
     assert!(record.contains("-05:00"), "{record}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_day_is_that_of_the_host_and_a_wrong_clock_is_an_error() {
     needs::require!(tool("bash"));
@@ -297,6 +312,7 @@ async fn a_day_is_that_of_the_host_and_a_wrong_clock_is_an_error() {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn three_hosts_run_a_job_once_in_each_of_twenty_periods_while_members_and_runners_are_killed() {
     const PERIOD: u64 = 4;

@@ -23,6 +23,7 @@ async fn member_with_leases() -> (Cluster, Client) {
     (cluster, client)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_command_with_an_overwritten_key_is_listed_and_frees_the_lock_when_it_ends() {
     let (cluster, client) = member_with_leases().await;
@@ -50,6 +51,7 @@ async fn a_command_with_an_overwritten_key_is_listed_and_frees_the_lock_when_it_
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_of_both_apis_wait_for_an_overwritten_key_even_after_its_session_has_ended() {
     for (api, lease) in [(Api::Native, 0), (Api::Native, OTHER), (Api::Etcd, 0), (Api::Etcd, OTHER)] {
@@ -70,6 +72,7 @@ async fn calls_of_both_apis_wait_for_an_overwritten_key_even_after_its_session_h
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_with_an_overwritten_key_leaves_the_queue_or_gets_the_lock_on_its_own_lease() {
     for lease in [0, OTHER] {

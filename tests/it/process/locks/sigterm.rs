@@ -65,18 +65,21 @@ async fn assert_one_sigterm_in_each_ending(script: &str) {
     assert_eq!(wrong, []);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_command_gets_one() {
     needs::require!(tool("bash"));
     assert_one_sigterm_in_each_ending(JOB).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_job_outside_the_group_of_the_command_gets_one() {
     needs::require!(tool("bash"), setsid());
     assert_one_sigterm_in_each_ending(&behind("setsid", JOB)).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_job_under_a_nested_lock_gets_one() {
     needs::require!(tool("bash"));
@@ -84,6 +87,7 @@ async fn a_job_under_a_nested_lock_gets_one() {
 }
 
 /// The outer holder kills the inner one, whose job is then among its leftovers.
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_job_that_outlasts_the_holder_of_its_nested_lock_gets_one() {
     needs::require!(tool("bash"));
@@ -92,6 +96,7 @@ async fn a_job_that_outlasts_the_holder_of_its_nested_lock_gets_one() {
 }
 
 /// The inner holder would signal the job only after its command, and that waits for the job.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_outer_watchdog_signals_a_job_outside_the_group_of_a_nested_command() {
     needs::require!(tool("bash"), setsid());

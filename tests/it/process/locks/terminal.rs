@@ -49,6 +49,7 @@ impl Terminal {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_command_reads_from_the_terminal_and_gives_it_back() {
     needs::require!(tool("bash"), script());
@@ -65,6 +66,7 @@ async fn a_command_reads_from_the_terminal_and_gives_it_back() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn stored_text_cannot_control_the_terminal() {
     needs::require!(tool("bash"), script());
@@ -80,6 +82,7 @@ async fn stored_text_cannot_control_the_terminal() {
 }
 
 /// As with `quorate lock -- JOB | less`, in a shell with job control.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_reader_of_a_pipe_gets_the_terminal_back_while_the_command_runs() {
     needs::require!(tool("bash"), script());
@@ -94,6 +97,7 @@ async fn the_reader_of_a_pipe_gets_the_terminal_back_while_the_command_runs() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_step_that_cannot_have_the_terminal_is_named() {
     needs::require!(tool("bash"), script());
@@ -104,6 +108,7 @@ async fn a_step_that_cannot_have_the_terminal_is_named() {
     terminal.rest();
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn ctrl_c_releases_the_lock_and_ends_the_calling_script() {
     needs::require!(tool("bash"), script());
@@ -127,6 +132,7 @@ async fn ctrl_c_releases_the_lock_and_ends_the_calling_script() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn ctrl_c_ends_the_script_around_a_lock_without_a_command() {
     needs::require!(tool("bash"), script());
@@ -138,6 +144,7 @@ async fn ctrl_c_ends_the_script_around_a_lock_without_a_command() {
     jobs.cluster.cli(&["lock", "inspect", "job"]).expect(1);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn sigint_from_a_script_is_not_taken_for_ctrl_c() {
     needs::require!(tool("bash"), script());
@@ -146,6 +153,7 @@ async fn sigint_from_a_script_is_not_taken_for_ctrl_c() {
     Terminal::run(&jobs, script).shows("code 0");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_steps_that_ctrl_c_misses_get_sigterm_without_a_grace_period() {
     needs::require!(tool("bash"), script(), setsid());
@@ -163,6 +171,7 @@ async fn the_steps_that_ctrl_c_misses_get_sigterm_without_a_grace_period() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn ctrl_z_in_a_pipeline_does_not_cost_the_lock() {
     needs::require!(tool("bash"), script());

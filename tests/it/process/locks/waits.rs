@@ -49,6 +49,7 @@ fn last_run(cluster: &Cluster) -> serde_json::Value {
     cluster.cli(&["lock", "inspect", NAME, "-o", "json"]).expect(1).json()["last_run"]["state"].take()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_success_waits_for_a_full_index_until_there_is_space_or_a_signal_arrives() {
     for is_freed in [true, false] {
@@ -71,6 +72,7 @@ async fn a_success_waits_for_a_full_index_until_there_is_space_or_a_signal_arriv
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_success_is_still_recorded_just_after_a_signal() {
     let cluster = one_member().await;
@@ -85,6 +87,7 @@ async fn a_success_is_still_recorded_just_after_a_signal() {
     assert_eq!(last_run(&cluster), "succeeded");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_failure_does_not_wait_for_a_full_index() {
     let (cluster, client) = small_member().await;
@@ -97,6 +100,7 @@ async fn a_failure_does_not_wait_for_a_full_index() {
     queue_of(&cluster, 0).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_signal_ends_the_waits_to_join_the_queue_and_to_record_the_start() {
     let (cluster, client) = small_member().await;
@@ -117,6 +121,7 @@ async fn a_signal_ends_the_waits_to_join_the_queue_and_to_record_the_start() {
     queue_of(&cluster, 0).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_job_that_loses_its_lock_before_its_start_queues_again() {
     let (cluster, client) = small_member().await;
@@ -134,6 +139,7 @@ async fn a_job_that_loses_its_lock_before_its_start_queues_again() {
     assert_eq!(last_run(&cluster), "succeeded");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn one_signal_ends_the_command_and_the_last_writes_in_an_outage() {
     let cluster = one_member().await;
@@ -145,6 +151,7 @@ async fn one_signal_ends_the_command_and_the_last_writes_in_an_outage() {
     job.says("cannot release the lock").await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_candidate_outlasts_a_full_index_and_dies_of_sigterm_after_it_has_left() {
     let (cluster, client) = small_member().await;
@@ -166,6 +173,7 @@ async fn a_candidate_outlasts_a_full_index_and_dies_of_sigterm_after_it_has_left
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_service_that_is_terminated_without_its_candidate_is_a_failure() {
     let cluster = one_member().await;

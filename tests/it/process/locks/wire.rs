@@ -46,6 +46,7 @@ async fn entries(lock: &mut LockClient<Channel>) -> Vec<v1::lock_inspect_respons
     lock.inspect(inspect).await.expect("an answer").into_inner().entries
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_lock_can_be_awaited_acquired_inspected_and_released() {
     let cluster = Cluster::three().await;
@@ -99,6 +100,7 @@ async fn a_lock_can_be_awaited_acquired_inspected_and_released() {
 
 /// Repeated calls with the same session sequence number return the stored result, marked as
 /// deduplicated.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_repeated_release_or_proclamation_is_deduplicated() {
     let cluster = Cluster::three().await;
@@ -129,6 +131,7 @@ async fn a_repeated_release_or_proclamation_is_deduplicated() {
     assert!(writes[0].log_index > 0 && writes[2].log_index > writes[0].log_index, "{writes:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_lock_wait_is_limited_only_by_the_clients_deadline() {
     // `timeout_max` limits other calls to two seconds, but must not apply to waiting for a lock.
@@ -158,6 +161,7 @@ async fn a_lock_wait_is_limited_only_by_the_clients_deadline() {
     let Progress::Granted(_) = after_queued(&mut long).await else { panic!("expected a grant") };
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn invalid_lock_requests_are_refused_with_a_reason() {
     let cluster = Cluster::three().await;
@@ -182,6 +186,7 @@ async fn invalid_lock_requests_are_refused_with_a_reason() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_observer_sees_a_candidate_win_proclaim_and_resign() {
     let cluster = Cluster::three().await;

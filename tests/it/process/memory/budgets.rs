@@ -70,46 +70,55 @@ async fn survives_alone(mib: u64, structure: Structure) {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_with_a_ttl() {
     survives_alone(LEAST_MIB, Structure::KeysWithTtl).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_with_a_ttl_in_256_mib() {
     survives_alone(256, Structure::KeysWithTtl).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_with_a_ttl_in_512_mib() {
     survives_alone(512, Structure::KeysWithTtl).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions() {
     survives_alone(LEAST_MIB, Structure::Sessions).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn stored_responses() {
     survives_alone(LEAST_MIB, Structure::Responses).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn claims() {
     survives_alone(LEAST_MIB, Structure::Claims).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn roles() {
     survives_alone(LEAST_MIB, Structure::Roles).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn watches() {
     survives_alone(LEAST_MIB, Structure::Watches).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn all_structures_full_together() {
     let Some(small) = Small::start(256).await else { return };
@@ -122,6 +131,7 @@ async fn all_structures_full_together() {
     survives(small, &[Responses, KeysWithTtl, Keys, Sessions, Watches]).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_exceeds_the_budget_opens_and_shrinks() {
     let Some(mut small) = Small::start_with(256, &["--index-bytes-max", "16MiB"]).await else { return };

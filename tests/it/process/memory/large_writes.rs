@@ -23,6 +23,7 @@ async fn expect_after_replay(mut small: Small, keys: usize) {
     assert_eq!(count(&connect(&small.cluster)).await, keys);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delete_of_all_keys_in_a_session_and_its_compaction() {
     let Some(small) = Small::start(MEMORY_MIB).await else { return };
@@ -41,6 +42,7 @@ async fn a_delete_of_all_keys_in_a_session_and_its_compaction() {
     expect_after_replay(small, 0).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delete_that_returns_previous_values() {
     let Some(small) = Small::start(MEMORY_MIB).await else { return };
@@ -52,6 +54,7 @@ async fn a_delete_that_returns_previous_values() {
     expect_after_replay(small, 0).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_with_many_deletes() {
     let Some(small) = Small::start(MEMORY_MIB).await else { return };
@@ -64,6 +67,7 @@ async fn a_transaction_with_many_deletes() {
     expect_after_replay(small, 0).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_copies_as_many_values_as_it_may() {
     let Some(small) = Small::start(MEMORY_MIB).await else { return };
@@ -88,6 +92,7 @@ async fn a_transaction_that_copies_as_many_values_as_it_may() {
     expect_after_replay(small, KEYS).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_a_lease_with_all_keys() {
     let Some(small) = Small::start(MEMORY_MIB).await else { return };
@@ -101,6 +106,7 @@ async fn the_end_of_a_lease_with_all_keys() {
     expect_after_replay(small, 0).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn many_clients_that_put_large_values() {
     let Some(small) = Small::start(192).await else { return };

@@ -56,6 +56,7 @@ async fn filled(members: u64, index_bytes_max: u64, keys: usize, flags: &[&str])
     cluster
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_are_sized_by_the_manual_keep_the_history_of_a_delete_and_its_undo() {
     let formula = Formula::read();
@@ -77,6 +78,7 @@ async fn members_that_are_sized_by_the_manual_keep_the_history_of_a_delete_and_i
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_sized_by_the_manual_has_room_for_a_lease_on_each_key() {
     let (formula, keys) = (Formula::read(), 30_000);
@@ -92,6 +94,7 @@ async fn a_member_that_is_sized_by_the_manual_has_room_for_a_lease_on_each_key()
     cluster.cli(&["health"]).expect(0);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn del_says_if_its_history_may_be_discarded() {
     // 200 keys take 37,600 bytes of the index.

@@ -95,21 +95,25 @@ async fn survives(api: Api, watchers: usize, keys: usize, key_bytes: usize) {
     assert_eq!(count(&connect(&small.cluster)).await, 0);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn thirty_watchers_of_long_keys() {
     survives(Api::Etcd, 30, 6000, 2000).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_watchers_of_the_native_api() {
     survives(Api::Native, 100, 6000, 2000).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_watchers_of_a_hundred_thousand_keys() {
     survives(Api::Etcd, 100, 100_000, 100).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_watchers_of_previous_values() {
     survives(Api::EtcdWithPreviousValues, 100, 6000, 2000).await;

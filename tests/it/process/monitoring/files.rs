@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use yaml_rust2::{Yaml, YamlLoader};
 
-use super::page::Page;
+use super::{page::Page, patient_cluster};
 
 const DASHBOARD: &str = include_str!("../../../../deploy/grafana/quorate.json");
 const ALERTS: &str = include_str!("../../../../deploy/prometheus/alerts.yml");
@@ -48,6 +48,7 @@ fn queries() -> Vec<String> {
     queries.map(|query| query.expect("a query").to_owned()).collect()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn every_metric_that_a_dashboard_or_an_alert_queries_is_exported() {
     let queries = queries().join(" ");
@@ -58,7 +59,7 @@ async fn every_metric_that_a_dashboard_or_an_alert_queries_is_exported() {
     let names: BTreeSet<_> = words.filter(is_metric).chain(ETCD_MIXIN).collect();
     assert!(names.contains("quorate_follower_lag"), "{names:?}");
 
-    let cluster = super::patient_cluster(&[]).await;
+    let cluster = patient_cluster(&[]).await;
     let leader = cluster.leader().await;
     cluster.cli_at(leader, &["put", "key", "value"]).expect(0);
     let page = Page::scrape(cluster.client_addr(leader)).await;
@@ -66,6 +67,7 @@ async fn every_metric_that_a_dashboard_or_an_alert_queries_is_exported() {
     assert!(missing.is_empty(), "{missing:?}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_alert_links_to_its_entry_in_the_runbook() {
     let titles = RUNBOOK.lines().filter_map(|line| line.strip_prefix("## "));
@@ -78,6 +80,7 @@ fn every_alert_links_to_its_entry_in_the_runbook() {
 }
 
 /// Members that are down have no metrics. `tests/prometheus/alerts.yml` has the cases for promtool.
+#[test_tag::tag(slow)]
 #[test]
 fn a_critical_alert_needs_no_running_member() {
     let needs_none = |alert: &Yaml| !alert["expr"].as_str().expect("a query").contains("quorate_");

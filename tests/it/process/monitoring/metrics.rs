@@ -7,7 +7,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, client::Grpc};
 use tonic_prost::ProstCodec;
 
-use super::page::{Page, reaches};
+use super::{
+    page::{Page, reaches},
+    patient_cluster,
+};
 use crate::support::{
     cluster::{Cluster, Spec},
     http,
@@ -16,6 +19,7 @@ use crate::support::{
 const STARTED: &str = "grpc_server_started_total";
 const HANDLED: &str = "grpc_server_handled_total";
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn calls_are_counted_by_method_code_and_level() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -55,6 +59,7 @@ async fn calls_are_counted_by_method_code_and_level() {
 }
 
 /// etcd's dashboard shows the difference of the two counters as the number of open streams.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_stream_is_handled_when_it_ends() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -71,9 +76,10 @@ async fn a_stream_is_handled_when_it_ends() {
     reaches(address, HANDLED, &watch, 1.0).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_metrics_of_peers_follow_traffic_and_failures() {
-    let mut cluster = super::patient_cluster(&[]).await;
+    let mut cluster = patient_cluster(&[]).await;
     let leader = cluster.leader().await;
     let followers: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     let [at_leader, at_follower] = [leader, followers[0]].map(|id| cluster.client_addr(id).to_owned());
@@ -112,6 +118,7 @@ async fn the_metrics_of_peers_follow_traffic_and_failures() {
 }
 
 /// A rate misses the first increment of a new series.
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn counters_exist_before_their_first_increment_and_so_do_the_metrics_of_the_process() {
     let now = || quorate_platform::time_since_1970().as_secs_f64();

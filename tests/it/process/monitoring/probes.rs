@@ -20,6 +20,7 @@ async fn wait_for_code(address: &str, path: &str, expected: u16) -> String {
     .await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_member_that_waits_for_its_peers_is_live_and_not_ready() {
     let (mut cluster, probes) = (Cluster::prepare(Spec::default()).await, ports::free_addr());
@@ -39,6 +40,7 @@ async fn a_member_that_waits_for_its_peers_is_live_and_not_ready() {
     assert_eq!(Page::scrape(&probes).await.sum("grpc_server_started_total", &["\"Put\""]), 0.0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_embedded_server_opens_the_port_and_idle_connections_do_not_block_it() {
     let (dir, any_port) = (tempfile::tempdir().unwrap(), || "127.0.0.1:0".to_owned());
@@ -59,6 +61,7 @@ async fn an_embedded_server_opens_the_port_and_idle_connections_do_not_block_it(
     server.shutdown().await.unwrap();
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn unusable_settings_are_refused_with_the_remedy() {
     let cases = [
@@ -76,6 +79,7 @@ fn unusable_settings_are_refused_with_the_remedy() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_occupied_port_is_named() {
     let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;

@@ -8,7 +8,7 @@ use quorate_etcd_proto::etcdserverpb as etcd;
 use tonic::{Request, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;
 
-use super::{collector::Collector, page::reaches};
+use super::{collector::Collector, page::reaches, patient_cluster};
 use crate::support::{
     SOON,
     cluster::{Cluster, Spec},
@@ -55,10 +55,11 @@ async fn wait_for_trace(collector: &Collector, trace_id: u128, expected: Vec<Str
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn one_trace_follows_a_forwarded_write_across_all_members() {
     let collector = Collector::start().await;
-    let cluster = super::patient_cluster(&["--otlp-endpoint", &collector.address]).await;
+    let cluster = patient_cluster(&["--otlp-endpoint", &collector.address]).await;
     let leader = cluster.leader().await;
     let entry = leader % 3 + 1;
     let (mut native, channel) = (cluster.node(entry).kv(), cluster.node(entry).channel());
@@ -94,6 +95,7 @@ async fn tracing_everything(collector: &str) -> Cluster {
     Cluster::start(Spec { members: 1, flags, ..Spec::default() }).await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sample_rate_traces_calls_without_a_traceparent() {
     let collector = Collector::start().await;
@@ -106,6 +108,7 @@ async fn a_sample_rate_traces_calls_without_a_traceparent() {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_collector_that_never_answers_loses_spans_and_blocks_nothing() {
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -117,6 +120,7 @@ async fn a_collector_that_never_answers_loses_spans_and_blocks_nothing() {
     assert!(cluster.log(1).contains("spans were dropped"), "{}", cluster.log(1));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn standard_variables_apply_or_cause_a_warning() {
     let collector = Collector::start().await;

@@ -5,6 +5,7 @@ use crate::support::needs;
 
 const UNSHARE: &str = "unshare --map-root-user --mount";
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_full_disk_is_no_usage_error() {
     needs::require!(probed(

@@ -16,6 +16,7 @@ fn run(endpoints: &str, line: &str) -> cli::Done {
     cli::finish(command)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn each_record_is_an_endpoint_and_its_target_gets_no_search_domain() {
     let Some(names) = NameServer::in_own_network() else { return };
@@ -39,6 +40,7 @@ async fn each_record_is_an_endpoint_and_its_target_gets_no_search_domain() {
     run(said.trim(), "get k").expect(0);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_target_may_be_in_the_hosts_file_or_be_an_ip_address() {
     let Some(names) = NameServer::in_own_network() else { return };
@@ -50,6 +52,7 @@ async fn a_target_may_be_in_the_hosts_file_or_be_an_ip_address() {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_certificate_must_be_valid_for_the_target() {
     let Some(names) = NameServer::in_own_network() else { return };
@@ -76,6 +79,7 @@ async fn a_certificate_must_be_valid_for_the_target() {
     assert!(refused.stderr.contains("certificate"), "{refused:?}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_long_timeout_outlasts_a_slow_name_server() {
     let Some(names) = NameServer::in_own_network() else { return };
@@ -92,6 +96,7 @@ async fn a_long_timeout_outlasts_a_slow_name_server() {
     });
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_name_that_fails_does_not_stop_the_other_endpoints() {
     let Some(names) = NameServer::in_own_network() else { return };
@@ -124,6 +129,7 @@ async fn a_name_that_fails_does_not_stop_the_other_endpoints() {
     cluster.wait_ready(2).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_client_follows_the_records_as_they_change() {
     let Some(names) = NameServer::in_own_network() else { return };
@@ -146,6 +152,7 @@ async fn a_client_follows_the_records_as_they_change() {
     assert_eq!(client.status(&srv("moving"), Default::default()).await.unwrap().id, 1);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_mistyped_name_is_a_usage_error() {
     for endpoints in ["srv:", "srv:_quorate._tcp.test:7401", "srv://_quorate._tcp.test"] {

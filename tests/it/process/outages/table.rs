@@ -154,6 +154,7 @@ fn command_of(line: &str) -> String {
     levels.map(|(name, _)| name).collect::<Vec<_>>().join(" ")
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn every_command_has_a_row() {
     let parser = Cli::command();

@@ -12,6 +12,7 @@ fn serve_behind(balancer: &str, machine: &mut Machine, peers: &str) {
     machine.spawn(command);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn replicas_with_one_client_address_grow_and_heal() {
     let mut machines: [Machine; 3] = array::from_fn(|_| Machine::new());

@@ -30,6 +30,7 @@ async fn with_a_wrong_volume() -> [Machine; 3] {
     machines
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_member_that_stands_aside_binds_no_client() -> Result<(), Error> {
     let machines = with_a_wrong_volume().await;

@@ -46,6 +46,7 @@ pub(super) fn recover(machine: &Machine) {
     cli::run(&["recover", "--yes", "--data-dir", &machine.data().to_string_lossy()]).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn clusters_that_meet_late_stop_serving_and_the_advice_keeps_one() {
     let (mut machines, peers) = three();
@@ -73,6 +74,7 @@ async fn clusters_that_meet_late_stop_serving_and_the_advice_keeps_one() {
     assert_eq!(machines[0].cli(&["get", "owner"]).expect(0).stdout.trim(), machines[2].peer);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_wrong_volume_stands_aside_and_every_monitor_says_so() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -115,6 +117,7 @@ async fn a_wrong_volume_stands_aside_and_every_monitor_says_so() {
     assert_eq!(stranger.cli(&["get", "owner"]).expect(0).stdout.trim(), own, "the loser has kept its data");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn the_old_majority_stands_aside_for_a_recovery_even_while_that_is_down() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -148,6 +151,7 @@ async fn the_old_majority_stands_aside_for_a_recovery_even_while_that_is_down() 
     assert_eq!(machines[2].cli(&["get", "later"]).expect(0).stdout, "kept\n");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn another_list_lets_the_old_majority_serve_again() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -167,6 +171,7 @@ async fn another_list_lets_the_old_majority_serve_again() {
     assert_has_greeting(&machines[1], &[]);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_recovery_does_not_start_beside_a_healthy_majority() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -179,6 +184,7 @@ async fn a_recovery_does_not_start_beside_a_healthy_majority() {
     assert_has_greeting(&machines[1], &[]);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_replica_does_not_bootstrap_if_another_process_has_its_name() {
     let [mut first, mut twin] = array::from_fn(|_| Machine::new());
@@ -190,6 +196,7 @@ async fn a_replica_does_not_bootstrap_if_another_process_has_its_name() {
     assert!(!twin.data().join("identity.toml").exists());
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_staging_clone_never_becomes_a_member_of_production() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -206,6 +213,7 @@ async fn a_staging_clone_never_becomes_a_member_of_production() {
     assert_eq!(clone.exit_code().await, Some(3));
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn copies_of_a_majority_do_not_lead_the_remaining_original() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -227,6 +235,7 @@ async fn copies_of_a_majority_do_not_lead_the_remaining_original() {
     assert_has_greeting(&machines[2], &[]);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_replica_is_followed_to_an_address_that_one_member_lists() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -242,6 +251,7 @@ async fn a_replica_is_followed_to_an_address_that_one_member_lists() {
     assert!(voters(&machines, &[]).await.iter().all(|id| *id <= 3));
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_survivor_keeps_the_writes_that_disk_snapshots_have_lost() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -282,6 +292,7 @@ async fn a_survivor_keeps_the_writes_that_disk_snapshots_have_lost() {
     assert_eq!(machines[1].cli(&["get", "greeting"]).expect(0).stdout, "newer\n");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_sole_replica_does_not_start_beside_its_copy() {
     let (mut machines, peers) = three();
@@ -295,6 +306,7 @@ async fn a_sole_replica_does_not_start_beside_its_copy() {
     assert!(machines[0].log().contains(&format!("is still running at {}", machines[1].peer)));
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn replicas_become_ready_although_a_rolled_back_founder_has_a_longer_log() {
     let (mut machines, peers) = three();
@@ -327,6 +339,7 @@ async fn replicas_become_ready_although_a_rolled_back_founder_has_a_longer_log()
     assert!(machines[0].log().contains("refused at an earlier start"));
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_survivor_notices_that_its_term_has_been_used_again() {
     // The second replica wins every election, because the others are slower.

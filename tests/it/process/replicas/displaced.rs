@@ -5,6 +5,7 @@ use std::array;
 use super::{Machine, list, serve::serve, voters};
 use crate::support::{SOON, eventually};
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_displaced_member_is_reported_until_the_operator_removes_it() {
     let mut machines: [_; 5] = array::from_fn(|_| Machine::new());

@@ -125,6 +125,7 @@ impl Service {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn it_grows_shrinks_and_loses_each_disk_under_load() {
     let (machines, webs) = (0..5).map(|_| (Machine::new(), ports::free_addr())).unzip();

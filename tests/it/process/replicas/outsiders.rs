@@ -64,6 +64,7 @@ async fn wait_until_only_the_outsider_is_missed(machine: &Machine) {
     .await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_snapshot_that_has_reused_a_term_takes_no_entries_of_the_real_cluster() {
     let (mut machines, peers) = three();
@@ -113,6 +114,7 @@ async fn outgrown_snapshot(machines: &mut [Machine; 3], peers: &str) -> PathBuf 
     snapshot
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn the_old_snapshot_of_a_sole_replica_takes_no_write_beside_a_leader() {
     // The leader calls this address as another member, so only its answer can hold the snapshot back.
@@ -128,6 +130,7 @@ async fn the_old_snapshot_of_a_sole_replica_takes_no_write_beside_a_leader() {
     assert!(!old.log().contains("that the rest of its cluster has lost"));
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn the_old_snapshot_of_a_sole_replica_elects_the_only_other_voter_that_runs() {
     let (mut machines, peers) = three();
@@ -151,6 +154,7 @@ async fn the_old_snapshot_of_a_sole_replica_elects_the_only_other_voter_that_run
     assert_eq!(survivor.cli(&["get", "k"]).expect(0).stdout, "v\n");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn the_writes_of_an_old_snapshot_raise_the_alert_until_its_replica_has_joined_again() {
     let (mut machines, peers) = three();
@@ -171,6 +175,7 @@ async fn the_writes_of_an_old_snapshot_raise_the_alert_until_its_replica_has_joi
     wait_until_healthy(&others[0]).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn an_old_snapshot_reports_its_writes_to_a_leader_that_remembers_its_longer_log() {
     let (mut machines, peers) = three();
@@ -199,6 +204,7 @@ async fn an_old_snapshot_reports_its_writes_to_a_leader_that_remembers_its_longe
     assert_eq!(conflict(&others[0], true).await["cause"], "lost_writes");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_drill_does_not_displace_the_cluster_that_grows_onto_its_machine() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -224,6 +230,7 @@ async fn a_drill_does_not_displace_the_cluster_that_grows_onto_its_machine() {
     wait_until_only_the_outsider_is_missed(&machines[0]).await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_drill_on_two_machines_does_not_displace_the_cluster_that_grows_onto_both() {
     let (mut machines, all) = three();
@@ -253,6 +260,7 @@ async fn a_drill_on_two_machines_does_not_displace_the_cluster_that_grows_onto_b
     production.cli(&["put", "k", "v"]).expect(0);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_refused_recovery_waits_until_its_old_cluster_has_given_up_its_data() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -275,6 +283,7 @@ async fn a_refused_recovery_waits_until_its_old_cluster_has_given_up_its_data() 
     assert!(!machines[0].data().join("refused").exists());
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_second_restore_does_not_win_while_the_first_restarts() {
     let ([mut first, mut second, _], peers) = three();
@@ -297,6 +306,7 @@ async fn a_second_restore_does_not_win_while_the_first_restarts() {
     assert!(!second.is_ready().await);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_stranger_on_the_list_earns_only_a_warning() {
     let ([mut own, mut stranger, _], peers) = three();
@@ -311,6 +321,7 @@ async fn a_stranger_on_the_list_earns_only_a_warning() {
     assert!(!fs::read_to_string(own.data().join("identity.toml")).unwrap().contains("rivals"));
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_refused_copy_of_a_sole_replica_does_not_win_while_the_original_restarts() {
     let ([mut original, mut copy, _], peers) = three();
@@ -329,6 +340,7 @@ async fn a_refused_copy_of_a_sole_replica_does_not_win_while_the_original_restar
     copy.wait_until_ready().await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_copy_with_a_late_network_does_not_stop_its_sole_original() {
     let ([mut original, mut copy, _], peers) = three();
@@ -347,6 +359,7 @@ async fn a_copy_with_a_late_network_does_not_stop_its_sole_original() {
     assert_refused(&mut copy, &peers, "refused at an earlier start").await;
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_name_that_leads_to_staging_stops_no_member_of_production() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -382,6 +395,7 @@ async fn a_name_that_leads_to_staging_stops_no_member_of_production() {
     assert_eq!(voters(&machines, &[]).await, ids);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_survivor_serves_again_once_the_others_have_their_volumes_back() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -411,6 +425,7 @@ async fn a_survivor_serves_again_once_the_others_have_their_volumes_back() {
     assert_eq!(machines[0].cli(&["get", "greeting"]).expect(0).stdout, "newer\n");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn replicas_serve_again_that_release_0_1_4_has_stopped_for_an_outsider() {
     let (mut machines, peers) = cluster(&[]).await;

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::support::cli;
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_removed_replica_bootstraps_no_cluster() {
     let [mut old, mut new] = array::from_fn(|_| Machine::new());
@@ -28,6 +29,7 @@ async fn a_removed_replica_bootstraps_no_cluster() {
     assert_has_greeting(&new, &[]);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_volume_that_returns_before_its_peers_exits_with_a_code_that_systemd_restarts() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -49,6 +51,7 @@ async fn a_volume_that_returns_before_its_peers_exits_with_a_code_that_systemd_r
     assert_eq!(voters(&machines, &[]).await[2], 5);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_waiting_replica_names_absent_voters_that_are_not_on_its_list() {
     let mut machines: [_; 5] = array::from_fn(|_| Machine::new());

@@ -33,6 +33,7 @@ pub(super) fn assert_has_greeting(machine: &Machine, login: &[&str]) {
     assert_eq!(machine.cli(&[login, &["get", "greeting"]].concat()).expect(0).stdout, "hello\n");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_waiting_replica_says_for_whom() {
     let (mut machines, peers) = three();
@@ -52,6 +53,7 @@ async fn a_waiting_replica_says_for_whom() {
     assert_eq!(voters(&machines, &[]).await[0], 1);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_lost_disk_heals_with_peer_tls_and_users() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -76,6 +78,7 @@ async fn a_lost_disk_heals_with_peer_tls_and_users() {
     assert!(anonymous.stderr.contains("credentials are required"), "{anonymous:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn another_spelling_of_a_lost_members_address_adds_no_voter() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -91,6 +94,7 @@ async fn another_spelling_of_a_lost_members_address_adds_no_voter() {
     lost.wait_for_log(&["waiting for other replicas", &listened, "leads to this replica too"]).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn two_lost_disks_of_three_wait_for_a_recovery() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -113,6 +117,7 @@ async fn two_lost_disks_of_three_wait_for_a_recovery() {
     assert_has_greeting(&machines[0], &[]);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_backup_is_restored_with_the_settings_of_any_replica_and_a_mirror_follows() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -137,6 +142,7 @@ async fn a_backup_is_restored_with_the_settings_of_any_replica_and_a_mirror_foll
     eventually("the mirror follows the restored cluster", SOON, follows).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn replicas_that_expect_different_voters_name_the_setting() {
     let (mut machines, peers) = three();
@@ -151,6 +157,7 @@ async fn replicas_that_expect_different_voters_name_the_setting() {
     assert!(!log.contains(&u64::MAX.to_string()), "{log}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_cluster_with_ids_switches_to_peers_by_a_rolling_restart() {
     let (mut machines, peers) = three();
@@ -178,6 +185,7 @@ async fn a_cluster_with_ids_switches_to_peers_by_a_rolling_restart() {
     assert_has_greeting(&machines[1], &[]);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_member_that_was_removed_while_it_was_down_joins_again() {
     let (mut machines, peers) = cluster(&[]).await;

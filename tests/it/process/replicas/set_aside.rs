@@ -30,6 +30,7 @@ async fn lone_replica() -> Machine {
     machine
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_operator_sets_data_aside_and_gets_it_back() {
     let mut machine = lone_replica().await;
@@ -49,6 +50,7 @@ async fn an_operator_sets_data_aside_and_gets_it_back() {
     assert_has_greeting(&machine, &[]);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_second_recovery_keeps_the_data_of_the_first() {
     let mut machine = lone_replica().await;
@@ -62,6 +64,7 @@ async fn a_second_recovery_keeps_the_data_of_the_first() {
     assert_has_greeting(&machine, &[]);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_replica_joins_beside_data_that_was_moved_by_hand() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -73,6 +76,7 @@ async fn a_replica_joins_beside_data_that_was_moved_by_hand() {
     assert!(machines[2].data().join("old/identity.toml").exists());
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_removed_replica_without_room_waits_and_its_data_can_be_read() {
     let (mut machines, peers) = cluster(&[]).await;

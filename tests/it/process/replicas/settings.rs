@@ -4,9 +4,10 @@ use std::fs;
 
 use quorate::{Config, Node, StartCause};
 
-use super::Machine;
+use super::{Machine, serve::assert_has_greeting};
 use crate::support::cli;
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_empty_list_in_a_file_starts_no_cluster() {
     let mut machine = Machine::new();
@@ -25,6 +26,7 @@ async fn an_empty_list_in_a_file_starts_no_cluster() {
     assert_eq!(cli::run(&["serve", "--print-config", "--config", &file]).expect(0).stdout, printed);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_member_with_data_does_not_start_with_an_empty_list() {
     let mut machine = Machine::new();
@@ -47,9 +49,10 @@ async fn a_member_with_data_does_not_start_with_an_empty_list() {
 
     machine.spawn(serve(""));
     machine.wait_until_ready().await;
-    super::serve::assert_has_greeting(&machine, &[]);
+    assert_has_greeting(&machine, &[]);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_program_with_an_empty_list_is_told_so() {
     let machine = Machine::new();
@@ -59,6 +62,7 @@ async fn a_program_with_an_empty_list_is_told_so() {
     assert!(failed.to_string().contains("peers is empty"), "{failed}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn one_name_for_all_replicas_is_not_advised() {
     let refused = Config::replica("data", "app-1:7501", ["app:7501"]).validate().expect_err("not listed");

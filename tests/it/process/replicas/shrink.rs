@@ -7,6 +7,7 @@ use super::{
 };
 use crate::support::{SOON, cluster::Cluster, eventually, http};
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn removing_a_replica_warns_that_it_will_join_again() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -22,6 +23,7 @@ async fn removing_a_replica_warns_that_it_will_join_again() {
     assert_eq!(voters(&machines, &[]).await[2], 4);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn the_manual_shrinks_three_replicas_to_one() {
     let (mut machines, peers) = cluster(&[]).await;
@@ -58,6 +60,7 @@ async fn the_manual_shrinks_three_replicas_to_one() {
     voters(&machines[..1], &[]).await;
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_a_member_that_no_list_names_gives_no_warning() {
     let cluster = Cluster::three().await;

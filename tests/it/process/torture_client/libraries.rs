@@ -25,12 +25,14 @@ fn assert_no_fault_but_two_holders(client: &str) {
     assert_eq!(run.summary["verdict"], verdict, "{:#}", run.summary);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn aetcd_has_no_fault_but_two_holders() {
     needs::require!(python(), probed("the Python package aetcd", "python3 -c 'import aetcd'"));
     assert_no_fault_but_two_holders("python3 aetcd_client.py");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn etcds_go_client_has_no_fault_but_two_holders() {
     let module = root().join("examples/torture/clientv3");

@@ -40,6 +40,7 @@ async fn example(name: &str, setup: &str, duration: &str, code: i32) -> String {
     done.stdout
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn redis_passes_alone_and_the_verdict_comes_last() {
     needs::require!(python(), test_hosts(), probed("Redis and its Python client", PROBE));
@@ -51,6 +52,7 @@ async fn redis_passes_alone_and_the_verdict_comes_last() {
     assert!(!output.contains("LEVEL") && !output.contains("applied at most once"), "{output}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn redis_loses_an_acknowledged_write_in_a_failover() {
     needs::require!(python(), test_hosts(), probed("Redis and its Python client", PROBE));
@@ -59,6 +61,7 @@ async fn redis_loses_an_acknowledged_write_in_a_failover() {
     assert!(output.lines().last().unwrap().starts_with("VIOLATED: "), "{output}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn each_isolation_level_of_postgresql_meets_its_own_standard() {
     needs::require!(python(), test_hosts(), probed("PostgreSQL and its Python client", POSTGRES_PROBE));
@@ -107,6 +110,7 @@ fn sqlite(ttls: &str, options: &str, code: i32) -> Run {
     Run::new(&client, &format!("--store other {options}"), code)
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_pass_names_durability_partitions_and_transactions_as_not_checked() {
     needs::require!(python());
@@ -116,6 +120,7 @@ fn a_pass_names_durability_partitions_and_transactions_as_not_checked() {
     }
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_holder_stays_paused_until_a_slow_store_frees_its_lock_or_the_advice_says_so() {
     needs::require!(python());

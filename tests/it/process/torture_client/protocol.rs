@@ -18,6 +18,7 @@ fn run(then: &str, code: i32) -> Run {
     Run::new(&format!("{STARTS}; {then}"), options, code)
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_crash_names_the_request_and_the_last_words() {
     let crashed = run("echo out of luck >&2; exit 7", 1);
@@ -25,6 +26,7 @@ fn a_crash_names_the_request_and_the_last_words() {
     crashed.reports("broken-client");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_client_that_cannot_start_violates_nothing() {
     Run::new("./missing", "--nemesis none", 2).says(&["exit status: 127", "line 1 of its input"]);
@@ -34,16 +36,19 @@ fn a_client_that_cannot_start_violates_nothing() {
         .says(&["still failed to start after 2s: no table"]);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_hang_names_the_request() {
     run("sleep 100", 1).says(&["did not answer line 2 of its input", "within 3s"]);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_crash_after_the_last_answer_counts() {
     run(&format!("{REFUSES_ALL}; exit 7"), 1).says(&["exit status: 7", "which was the last"]);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn nonsense_is_quoted_with_its_line() {
     for (prints, why) in [
@@ -57,23 +62,27 @@ fn nonsense_is_quoted_with_its_line() {
     }
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_client_that_does_nothing_proves_nothing() {
     run(REFUSES_ALL, 2).says(&["no `read` succeeded (the first error: no)"]);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_client_that_never_reaches_another_store_proves_nothing() {
     let options = "--store other --workload register --duration 5s --client-timeout 3s";
     Run::new(&format!("{STARTS}; {REFUSES_ALL}"), options, 2).says(&["no `read` succeeded"]);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn the_variables_let_a_client_connect_and_log_in() {
     let client = format!("'{}' put register/a 1 --timeout 15s >&2", cli::binary().display());
     Run::new(&client, "--tls --auth --nemesis none", 2).says(&["Its log ends with `ok, revision"]);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn options_that_do_not_fit_are_refused() {
     for (options, why) in [
@@ -102,6 +111,7 @@ fn options_that_do_not_fit_are_refused() {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn sigkill_leaves_neither_members_nor_paused_clients() {
     let (dir, marker) = (tempfile::tempdir().unwrap(), format!("MARKER_{}", rand::random::<u64>()));
@@ -118,6 +128,7 @@ async fn sigkill_leaves_neither_members_nor_paused_clients() {
     eventually("all processes end", SOON, none).await;
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_slow_start_violates_nothing() {
     Run::new("sleep 100", "--nemesis none --client-timeout 1s", 2).says(&["did not start within 1s"]);

@@ -19,6 +19,7 @@ fn run_with_bugs(bugs: &[(&str, &str)], options: &str) -> Run {
     Run::new(&format!("python3 '{}'", file.path().display()), options, 1)
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_correct_client_is_not_blamed_for_being_paused_or_killed() {
     needs::require!(python());
@@ -32,6 +33,7 @@ fn a_correct_client_is_not_blamed_for_being_paused_or_killed() {
     cli::run(&["check", dir.path().join("history.jsonl").to_str().unwrap()]).expect(0);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_correct_client_passes_on_etcd() {
     needs::require!(python());
@@ -45,6 +47,7 @@ fn a_correct_client_passes_on_etcd() {
     cli::finish(torture).expect(0);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_write_that_is_sent_again_is_found() {
     needs::require!(python());
@@ -55,6 +58,7 @@ fn a_write_that_is_sent_again_is_found() {
     run.reports("applied-twice");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_holder_that_ignores_its_clock_and_its_guard_is_found() {
     needs::require!(python());
@@ -71,6 +75,7 @@ fn a_holder_that_ignores_its_clock_and_its_guard_is_found() {
     run.says(&["wrote with token"]);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_holder_that_checks_its_clock_instead_of_guarding_is_found() {
     needs::require!(python());
@@ -80,6 +85,7 @@ fn a_holder_that_checks_its_clock_instead_of_guarding_is_found() {
         .reports("stale-token-write");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_holder_that_reads_its_lock_and_then_writes_is_found() {
     needs::require!(python());
@@ -90,6 +96,7 @@ fn a_holder_that_reads_its_lock_and_then_writes_is_found() {
         .says(&["stale-token-write", "key had been deleted"]);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_lock_that_outlives_its_dead_holder_is_found() {
     needs::require!(python());
@@ -102,6 +109,7 @@ fn a_lock_that_outlives_its_dead_holder_is_found() {
     run_with_bugs(&bugs, options).says(&["no-recovery", "never expires"]);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_client_that_changes_its_keys_is_found() {
     needs::require!(python());
@@ -109,6 +117,7 @@ fn a_client_that_changes_its_keys_is_found() {
     run_with_bugs(&[bug], "--workload set --nemesis none --duration 5s").says(&["or changes the keys"]);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_client_that_never_reconnects_is_found() {
     needs::require!(python());

@@ -10,6 +10,7 @@ async fn sent_bytes(cluster: &Cluster) -> f64 {
     Page::scrape(cluster.client_addr(1)).await.sum("etcd_network_client_grpc_sent_bytes_total", &[])
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_short_history_fetches_few_values() {
     const VALUE_BYTES: usize = 100_000;
@@ -35,6 +36,7 @@ async fn a_short_history_fetches_few_values() {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn the_history_of_a_deleted_key_fetches_few_values() {
     const VALUE_BYTES: usize = 100_000;
@@ -64,6 +66,7 @@ async fn the_history_of_a_deleted_key_fetches_few_values() {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn scattered_keys_are_undone_without_reading_all_that_lies_between() {
     let cluster = member(&[]).await;

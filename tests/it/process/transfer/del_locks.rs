@@ -26,6 +26,7 @@ fn del(cluster: &Cluster, options: &[&str]) -> Done {
     block_in_place(|| cluster.cli(&[&["del", "app/", "--prefix", "--timeout", "30s"], options].concat()))
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_form_of_a_range_spares_a_lock() {
     let cluster = member(&[]).await;
@@ -59,6 +60,7 @@ async fn every_form_of_a_range_spares_a_lock() {
     del(&cluster, &[]).expect(1);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn only_certain_entries_count() {
     let cluster = member(&[]).await;
@@ -86,6 +88,7 @@ async fn only_certain_entries_count() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_behind_many_keys_are_named() {
     let cluster = member(&[]).await;
@@ -105,6 +108,7 @@ async fn locks_behind_many_keys_are_named() {
     assert_eq!(del(&cluster, &["--prev-kv"]).expect(0).stdout.lines().count(), 1 + 12_000);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn busy_writers_neither_block_a_delete_nor_hide_a_lock() {
     let cluster = member(&[]).await;
@@ -131,6 +135,7 @@ async fn busy_writers_neither_block_a_delete_nor_hide_a_lock() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_that_is_taken_during_a_delete_survives() {
     const ROUNDS: u32 = 12;
@@ -160,6 +165,7 @@ async fn a_lock_that_is_taken_during_a_delete_survives() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_who_may_not_read_can_delete() {
     let cluster = member(&[]).await;

@@ -27,6 +27,7 @@ async fn next_known_second(cluster: &Cluster) -> u64 {
     eventually("a later time is known", SOON, is_known).await / 1000 + 1
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn each_revision_is_one_change_however_many_keys_it_has() {
     let cluster = member(&[]).await;
@@ -71,6 +72,7 @@ async fn each_revision_is_one_change_however_many_keys_it_has() {
     assert!(oldest.starts_with(&format!("{deletion}\tbefore 20")), "{oldest}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_long_history_is_listed_without_gaps_or_repeats() {
     let cluster = member(&[]).await;
@@ -86,6 +88,7 @@ async fn a_long_history_is_listed_without_gaps_or_repeats() {
     assert_eq!(Vec::from_iter(revisions), Vec::from_iter((2..=1101).rev()));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_deleted_prefix_is_exported_by_revision_or_by_time() {
     let cluster = member(&[]).await;

@@ -75,6 +75,7 @@ fn numbered(prefix: &str, count: usize, value: &str) -> String {
     (0..count).map(|number| lines(&[(&format!("{prefix}{number:05}"), value)])).collect()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_export_loads_only_if_it_is_complete() {
     let cluster = member(&[]).await;
@@ -95,6 +96,7 @@ async fn an_export_loads_only_if_it_is_complete() {
     assert_eq!(first.json()["type"], "put");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn records_of_runs_and_entries_of_locks_are_not_copied() {
     let cluster = member(&[]).await;
@@ -114,6 +116,7 @@ async fn records_of_runs_and_entries_of_locks_are_not_copied() {
     assert_eq!(cluster.cli(&["get", "app/", "--prefix"]).expect(0).stdout, "app/sync.last-run\tMonday\n");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn only_keys_that_differ_are_written() {
     let cluster = member(&[]).await;
@@ -136,6 +139,7 @@ async fn only_keys_that_differ_are_written() {
     assert_eq!(cluster.cli(&["get", "expiring", "-o", "json"]).json()["kvs"][0]["lease"], 0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_size_or_a_permission_stops_a_load_before_its_first_write() {
     let cluster = member(&[]).await;

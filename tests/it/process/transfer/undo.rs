@@ -8,6 +8,7 @@ use serde_json::json;
 use super::{enable_users, keys, lines, load, member, numbered, run_offered, write};
 use crate::support::{NEVER, cli, load::connect};
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn keys_are_selected_as_for_history_and_del() {
     let cluster = member(&[]).await;
@@ -34,6 +35,7 @@ async fn keys_are_selected_as_for_history_and_del() {
     assert!(cluster.cli(&["undo", &single]).expect(0).stdout.starts_with("restore\tapp/1\n1 restored"));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn history_offers_the_command_for_its_own_selection() {
     let cluster = member(&[]).await;
@@ -50,6 +52,7 @@ async fn history_offers_the_command_for_its_own_selection() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_list_spares_the_revisions_in_its_gaps() {
     let cluster = member(&[]).await;
@@ -71,6 +74,7 @@ async fn a_list_spares_the_revisions_in_its_gaps() {
     assert_eq!(keys(&cluster, &[]), "app/early\told\napp/shared\told\napp/twice\told\n");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_list_that_is_too_long_for_an_argument_is_read_from_standard_input() {
     let cluster = member(&[]).await;
@@ -84,6 +88,7 @@ async fn a_list_that_is_too_long_for_an_argument_is_read_from_standard_input() {
     assert_eq!(keys(&cluster, &[]), "");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_conflict_offers_a_command_and_names_all_that_it_would_discard() {
     let cluster = member(&[]).await;
@@ -102,6 +107,7 @@ async fn a_conflict_offers_a_command_and_names_all_that_it_would_discard() {
     assert_eq!(cluster.cli(&["scan"]).stdout, "app/a\told\napp/unrelated\t1\nother\tlater\n");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_dry_run_shows_all_values_and_a_real_one_the_first_keys() {
     let cluster = member(&[]).await;
@@ -127,6 +133,7 @@ async fn a_dry_run_shows_all_values_and_a_real_one_the_first_keys() {
     );
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn an_undo_can_be_repeated_and_undone() {
     let cluster = member(&[]).await;
@@ -155,6 +162,7 @@ async fn an_undo_can_be_repeated_and_undone() {
     assert_eq!(cluster.cli(&["export", "app/"]).expect(0).stdout, export);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_range_is_undone_below_its_prefix_and_breaks_no_lock() {
     let cluster = member(&[]).await;
@@ -182,6 +190,7 @@ async fn a_range_is_undone_below_its_prefix_and_breaks_no_lock() {
     cluster.cli(&["get", "other"]).expect(0);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn large_values_are_restored_through_a_temporary_file() {
     let cluster = member(&[]).await;
@@ -213,6 +222,7 @@ async fn large_values_are_restored_through_a_temporary_file() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_value_above_a_lowered_limit_is_listed_and_the_others_are_restored() {
     let mut cluster = member(&[]).await;
@@ -227,6 +237,7 @@ async fn a_value_above_a_lowered_limit_is_listed_and_the_others_are_restored() {
     assert_eq!(keys(&cluster, &[]), "app/a\t1\napp/c\t1\n");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_permission_or_a_compaction_stops_an_undo_before_its_first_write() {
     let cluster = member(&[]).await;

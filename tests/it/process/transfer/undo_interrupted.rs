@@ -71,6 +71,7 @@ fn revert(cluster: &Cluster, summary: &Value) -> Value {
     cluster.cli(&["undo", revisions, "app/", "--prefix", "-o", "json"]).expect(0).json()
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn an_interrupted_load_or_undo_prints_exactly_its_own_revisions() {
     let cluster = member(&["--txn-ops-max", "4"]).await;
@@ -94,6 +95,7 @@ async fn an_interrupted_load_or_undo_prints_exactly_its_own_revisions() {
     }
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn an_undo_outlasts_an_outage_and_a_compaction() {
     let mut cluster = member(&["--txn-ops-max", "4"]).await;
@@ -115,6 +117,7 @@ async fn an_undo_outlasts_an_outage_and_a_compaction() {
     assert_eq!(keys(&cluster, &[]), before);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn an_undo_waits_for_room_in_the_index_until_it_is_interrupted() {
     let cluster = member(&["--index-bytes-max", "256KiB", "--history-kept", "0s"]).await;
@@ -137,6 +140,7 @@ async fn an_undo_waits_for_room_in_the_index_until_it_is_interrupted() {
     assert_eq!(keys(&cluster, &[]), before);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_killed_undo_can_be_repeated() {
     let cluster = member(&["--txn-ops-max", "4"]).await;
@@ -149,6 +153,7 @@ async fn a_killed_undo_can_be_repeated() {
     assert_eq!(keys(&cluster, &[]), before);
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn an_undo_that_another_has_overtaken_does_not_read_each_key() {
     let cluster = member(&["--txn-ops-max", "8"]).await;
@@ -168,6 +173,7 @@ async fn an_undo_that_another_has_overtaken_does_not_read_each_key() {
 }
 
 /// No condition of a transaction can tell such a key from one that has been missing all along.
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_key_that_is_created_and_deleted_during_an_undo_stays_deleted() {
     let cluster = member(&["--txn-ops-max", "4"]).await;

@@ -22,6 +22,7 @@ fn apply(cluster: &Cluster, transactions: &[String]) -> String {
     format!("{}..{}", revisions[0], revisions[revisions.len() - 1])
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_key_returns_to_its_lease_unless_another_process_may_rely_on_it() {
     let cluster = member(&[]).await;
@@ -60,6 +61,7 @@ async fn a_key_returns_to_its_lease_unless_another_process_may_rely_on_it() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_key_whose_lease_has_ended_or_is_forbidden_is_listed() {
     let cluster = member(&[]).await;
@@ -81,6 +83,7 @@ async fn a_key_whose_lease_has_ended_or_is_forbidden_is_listed() {
     assert_eq!(keys(&cluster, &ann), "app/plain\t1\n");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn entries_of_locks_are_neither_written_nor_deleted_and_are_no_failure() {
     let cluster = member(&[]).await;
@@ -102,6 +105,7 @@ async fn entries_of_locks_are_neither_written_nor_deleted_and_are_no_failure() {
     assert_eq!(keys(&cluster, &[]), "");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_record_of_a_run_is_restored_but_never_rewound() {
     let cluster = member(&[]).await;

@@ -311,6 +311,7 @@ async fn play(cluster: &mut Cluster, client: &Client, random: StdRng, fault: Fau
     assert_eq!(printed, by_undo.collect());
 }
 
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn undo_agrees_with_a_model_under_writers_a_compaction_and_a_killed_leader() {
     let mut random = random();

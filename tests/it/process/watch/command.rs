@@ -63,6 +63,7 @@ impl Watching {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_prints_events_runs_commands_and_exits_cleanly() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -110,6 +111,7 @@ async fn watch_prints_events_runs_commands_and_exits_cleanly() {
     cli::run(&["--endpoints", "127.0.0.1:1", "--timeout", "1s", "watch", "k"]).expect(3);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_never_runs_with_a_variable_missing() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -143,6 +145,7 @@ async fn a_command_never_runs_with_a_variable_missing() {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_ignores_signals_is_killed() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -171,6 +174,7 @@ async fn a_command_that_ignores_signals_is_killed() {
     assert_eq!(exit_code(&mut signalled_once.child).await, Some(0));
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_and_observe_report_a_lost_quorum_and_its_return() {
     let mut cluster = Cluster::three().await;
@@ -218,6 +222,7 @@ async fn exit_code(child: &mut Child) -> Option<i32> {
     .await
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_exits_when_its_output_is_closed() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

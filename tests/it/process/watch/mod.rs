@@ -10,6 +10,7 @@
 //! build as `QUORATE_TEST_BIN`.
 
 mod command;
+mod polls;
 mod quiet;
 mod readers;
 mod rebuilt;
@@ -40,6 +41,7 @@ use crate::support::{
     setting,
 };
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_reader_gets_every_event_once_while_its_member_is_killed() {
     let scale = Scale::from_environment();
@@ -79,6 +81,7 @@ async fn put_p50(client: &Client, puts: usize) -> Duration {
     took[took.len() / 2]
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn watchers_of_other_keys_do_not_slow_puts_down() {
     let many = setting("QUORATE_WATCH_KEYS", 500);
@@ -108,6 +111,7 @@ async fn watchers_of_other_keys_do_not_slow_puts_down() {
     );
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_and_active_readers_get_every_event_in_a_healthy_cluster() {
     let scale = Scale::from_environment();
@@ -127,6 +131,7 @@ async fn watch_at(cluster: &Cluster, id: NodeId, watch: Watch) -> tonic::Streami
     service.watch(requests).await.expect("a stream").into_inner()
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_sends_every_event_even_those_from_a_snapshot() {
     let entries = setting("QUORATE_SNAPSHOT_ENTRIES", 3_000);
@@ -176,6 +181,7 @@ async fn a_follower_sends_every_event_even_those_from_a_snapshot() {
 }
 
 /// An isolated member still answers clients, but receives no new events to deliver to them.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_and_observers_leave_an_isolated_member() {
     let cluster = Cluster::start(Spec { proxied: true, ..Spec::default() }).await;

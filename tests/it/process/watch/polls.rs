@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use quorate::KvApi;
 use quorate_types::NodeId;
 use tokio::{
     task::JoinHandle,

@@ -11,6 +11,7 @@ use crate::support::{SOON, cluster::Cluster, load::connect};
 /// The shortest history that members keep by default.
 const HISTORY_KEPT_MIN: Duration = Duration::from_secs(10);
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn they_can_move_after_the_shortest_default_history_was_compacted() {
     let mut cluster = Cluster::three().await;

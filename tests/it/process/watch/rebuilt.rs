@@ -15,6 +15,7 @@ use crate::support::{
     load::connect,
 };
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_watcher_of_a_rebuilt_cluster_gets_an_error() -> Result<(), Error> {
     let mut cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -54,6 +55,7 @@ async fn every_watcher_of_a_rebuilt_cluster_gets_an_error() -> Result<(), Error>
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn mirrors_and_new_watches_follow_a_store_that_has_gone_back() -> Result<(), Error> {
     let mut cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -90,6 +92,7 @@ async fn mirrors_and_new_watches_follow_a_store_that_has_gone_back() -> Result<(
     Ok(())
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_quorum_can_tell_that_a_watch_starts_in_the_future() -> Result<(), Error> {
     let cluster = Cluster::start(Spec { proxied: true, ..Spec::default() }).await;

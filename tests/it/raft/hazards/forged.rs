@@ -86,6 +86,7 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
     ]
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_forged_message_is_refused_and_changes_nothing() {
     // The timeouts are longer because an election on a loaded machine would also raise the term.

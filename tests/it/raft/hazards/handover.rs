@@ -17,6 +17,7 @@ async fn hand_over(members: &Members, from: NodeId, to: NodeId) -> Result<(), Er
     members.node(from).change_members(MemberChange::Lead(to), false, CallOptions::default()).await.map(drop)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn h18_a_restarted_member_takes_over_before_its_first_heartbeat() {
     let mut members = Members::on_idle_time(rare_heartbeats).await;

@@ -54,6 +54,7 @@ fn long_vote_guard(config: &mut Config) {
     config.election_timeout_max = Duration::from_secs(100);
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn h2_a_restarted_voter_votes_only_for_a_leadership_transfer() {
     let mut members = Members::start(|_| ()).await;
@@ -73,6 +74,7 @@ async fn h2_a_restarted_voter_votes_only_for_a_leadership_transfer() {
     );
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn h2_a_voter_that_cannot_have_promised_a_lease_is_not_delayed() {
     let unused = Members::bootstrap(Env::real(), 3, long_vote_guard).await;
@@ -206,6 +208,7 @@ impl Peer for Recorder {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn h2_a_restarted_voter_does_not_campaign_during_its_vote_guard() {
     let mut members = Members::start(|_| ()).await;
@@ -233,6 +236,7 @@ async fn h2_a_restarted_voter_does_not_campaign_during_its_vote_guard() {
     serving.abort();
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn h2_a_voter_that_restarts_with_shorter_timeouts_keeps_its_longer_promise() {
     let promise = Duration::from_secs(4);
@@ -258,6 +262,7 @@ async fn h2_a_voter_that_restarts_with_shorter_timeouts_keeps_its_longer_promise
     );
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn h5_a_voter_that_lost_its_data_does_not_start_and_the_others_continue() {
     let mut members = Members::start(embedded::no_elections).await;
@@ -277,6 +282,7 @@ async fn h5_a_voter_that_lost_its_data_does_not_start_and_the_others_continue() 
 }
 
 /// The member's disk shows no damage, but its leader knows which entries the member had acknowledged.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn h5_a_member_restored_from_an_old_copy_stops_and_does_not_start_again() {
     let mut members = Members::start(embedded::no_elections).await;
@@ -313,6 +319,7 @@ async fn h5_a_member_restored_from_an_old_copy_stops_and_does_not_start_again() 
     members.put(leader, "after").await.expect("the others continue");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn h5_the_bootstrapping_member_does_not_bootstrap_again_after_losing_its_data() {
     let mut members = Members::start(embedded::no_elections).await;
@@ -323,6 +330,7 @@ async fn h5_the_bootstrapping_member_does_not_bootstrap_again_after_losing_its_d
     members.put(2, "meanwhile").await.expect("two of three members are a quorum");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn h5_a_directory_missing_its_log_or_identity_is_refused() {
     let mut members = Members::start_ready(1, |_| ()).await;
@@ -347,6 +355,7 @@ async fn h5_a_directory_missing_its_log_or_identity_is_refused() {
 /// Simulates a member that crashed after bootstrapping Raft, but before recording the bootstrap in its
 /// identity file. Its peers have already started Raft, which would normally mean that the member has lost its
 /// data.
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crash_before_the_bootstrap_is_recorded_is_not_mistaken_for_lost_data() {
     let mut members = Members::start(|_| ()).await;
@@ -366,6 +375,7 @@ async fn a_crash_before_the_bootstrap_is_recorded_is_not_mistaken_for_lost_data(
     assert!(emptied.contains("log is empty"), "control: a missing log must be detected: {emptied}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn h7_a_leader_without_peers_shuts_down_within_its_timeout() {
     let mut members = Members::on_idle_time(|config| config.shutdown_timeout = Duration::from_secs(4)).await;
@@ -384,6 +394,7 @@ async fn h7_a_leader_without_peers_shuts_down_within_its_timeout() {
     assert!(error.maybe_committed() || error.retryable(), "{error:?}");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn h7_a_leader_transfers_leadership_before_it_stops() {
     let mut members = Members::start(embedded::no_elections).await;

@@ -13,6 +13,7 @@ async fn served_revision(cluster: &Cluster, id: u64) -> Result<Revision, Error> 
     cluster.node(id).get("k", Level::Eventual).await.map(|answer| answer.header.revision)
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn h9_a_member_restarted_alone_serves_nothing_older_than_before_the_crash() {
     let mut cluster = Cluster::three().await;

@@ -133,6 +133,7 @@ fn agrees_with_brute_force(kinds: &[Data]) {
     assert!(good.min(bad) * 10 > histories(), "unbalanced sample: {good} valid, {bad} invalid");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn counters_agree_with_brute_force() {
     agrees_with_brute_force(&[
@@ -142,11 +143,13 @@ fn counters_agree_with_brute_force() {
     ]);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn strings_agree_with_brute_force() {
     agrees_with_brute_force(&[Data::AmbiguousString, Data::UniqueString]);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn thousands_of_calls_by_many_clients_get_a_verdict() {
     for (data, clients) in

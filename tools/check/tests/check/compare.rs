@@ -64,6 +64,7 @@ fn describe(seed: u64, history: &History, findings: &Findings) -> String {
 
 /// The checker's value-based tier (T2) must agree exactly with a brute-force search over the values of each
 /// key.
+#[test_tag::tag(slow)]
 #[test]
 fn values_agree_with_brute_force() {
     let (mut good, mut bad) = (0, 0);
@@ -82,6 +83,7 @@ fn values_agree_with_brute_force() {
 
 /// If a history has no revisions, the checker checks the values of keys that share an operation together. The
 /// verdict must agree exactly with a search over the values of all keys.
+#[test_tag::tag(slow)]
 #[test]
 fn values_of_several_keys_agree_with_brute_force() {
     let (mut good, mut bad) = (0, 0);
@@ -116,6 +118,7 @@ fn remove_revisions(operation: &mut Operation) {
 
 /// The checker's well-formedness and revision tiers (T0 and T1) must agree exactly with a brute-force search
 /// that also compares revisions. Some histories contain multi-key transactions.
+#[test_tag::tag(slow)]
 #[test]
 fn revisions_agree_with_brute_force() {
     let (mut good, mut bad) = (0, 0);
@@ -161,6 +164,7 @@ fn a_suffix_of_a_valid_history_has_no_violations() {
 
 /// Stale reads are counted, but they are not violations at levels that allow them. Nor is it a
 /// violation if a key vanishes with its lease at a revision that no response reports.
+#[test_tag::tag(slow)]
 #[test]
 fn stale_answers_at_weak_levels_are_not_violations() {
     let mut stale = 0;

@@ -198,6 +198,7 @@ fn undecidable(n: u64) -> History {
     History { operations, ..History::default() }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_verdict_is_unknown_when_a_search_hits_its_time_limit() {
     let options = Options { deadline: Duration::from_millis(100), ..Options::default() };
@@ -207,6 +208,7 @@ fn the_verdict_is_unknown_when_a_search_hits_its_time_limit() {
     assert_eq!(findings.verdict(), Verdict::Unknown, "{findings:?}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_verdict_is_unknown_when_a_search_hits_its_memory_limit() {
     let options =
@@ -217,6 +219,7 @@ fn the_verdict_is_unknown_when_a_search_hits_its_memory_limit() {
     assert_eq!(findings.verdict(), Verdict::Unknown);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_long_valid_history_has_no_violations() {
     let load = Load { operations: 20_000, clients: 8, keys: 20, unknown: 5, revisions: true };

@@ -39,6 +39,7 @@ fn for_each_history(change: impl Fn(&mut History, &mut StdRng)) {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn renaming_processes_keeps_the_verdict() {
     for_each_history(|history, _| {
@@ -49,6 +50,7 @@ fn renaming_processes_keeps_the_verdict() {
     });
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn scaling_time_keeps_the_verdict() {
     for_each_history(|history, _| {
@@ -59,6 +61,7 @@ fn scaling_time_keeps_the_verdict() {
     });
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn reordering_rows_keeps_the_verdict() {
     for_each_history(|history, random| {
@@ -68,6 +71,7 @@ fn reordering_rows_keeps_the_verdict() {
     });
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn renaming_keys_keeps_the_verdict() {
     for_each_history(|history, _| history.operations.iter_mut().for_each(rename));

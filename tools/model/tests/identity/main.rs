@@ -2,7 +2,7 @@
 //!
 //! The processes run the decision of `quorate-identity`, which real members run too. `world` is the state, `process`,
 //! `calls` and `raft` are what the replicas do, and `mistakes` and `advice` what the operator does. The searches in
-//! `large` run in `make model`, and the others in `make test-sim`.
+//! `large` are in the long tier, and `make model` runs all.
 
 mod advice;
 mod calls;
@@ -154,8 +154,8 @@ impl Model for Search {
 /// Defines a test for each search that must hold.
 macro_rules! holding {
     ($($(#[$attribute:meta])? $name:ident: $search:expr;)*) => {$(
-        #[test]
         $(#[$attribute])?
+        #[test]
         fn $name() {
             $search.holds();
         }
@@ -255,8 +255,11 @@ mod large {
     use super::*;
 
     holding! {
-        #[ignore = "takes minutes: make model"] with_any_two_mistakes_at_the_first_start: Search::new(3, 3, 2);
-        #[ignore = "takes minutes: make model"] with_any_two_mistakes_and_a_spare_machine: Search::running(3, 4, 2);
-        #[ignore = "takes minutes: make model"] with_any_three_mistakes_of_a_sole_replica: Search::running(1, 3, 3);
+        #[test_tag::tag(long)]
+        with_any_two_mistakes_at_the_first_start: Search::new(3, 3, 2);
+        #[test_tag::tag(long)]
+        with_any_two_mistakes_and_a_spare_machine: Search::running(3, 4, 2);
+        #[test_tag::tag(long)]
+        with_any_three_mistakes_of_a_sole_replica: Search::running(1, 3, 3);
     }
 }

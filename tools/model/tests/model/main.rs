@@ -1,7 +1,7 @@
 //! Checks every state that three members can reach within given bounds (docs/testing.md, "The model").
 //!
 //! `state` and `steps` are the model, `properties` says what must hold, and `design` has the bounds and the
-//! protections. The searches in `small` and `without` run in `make test`, and those in `large` in `make model`.
+//! protections. The searches in `large` are in the long tier, and `make model` runs all.
 //!
 //! A faulty model could pass by never serving a read, so each search must also reach successful reads. `cargo test
 //! -p quorate-model without -- --nocapture` prints the counterexample for each missing protection.
@@ -99,8 +99,8 @@ fn shrinking() -> Design {
 /// Defines a test for each search that must hold.
 macro_rules! holding {
     ($(#[$attribute:meta])? $name:ident: $design:expr; $($rest:tt)*) => {
-        #[test]
         $(#[$attribute])?
+        #[test]
         fn $name() {
             holds($design);
         }
@@ -182,27 +182,27 @@ mod large {
     }
 
     holding! {
-        #[ignore = "make model"]
+        #[test_tag::tag(long)]
         with_a_write_and_an_election: with_borrower(Budget { writes: 1, ..RESTART });
-        #[ignore = "make model"]
+        #[test_tag::tag(long)]
         with_a_write_and_a_transfer: with_borrower(Budget { writes: 1, transfers: 1, campaigns: 0, ..RESTART });
-        #[ignore = "make model"]
+        #[test_tag::tag(long)]
         with_an_election_and_a_transfer: with_borrower(Budget { transfers: 1, ..ELECTION });
-        #[ignore = "make model"]
+        #[test_tag::tag(long)]
         with_all_members_borrowing: Design::new(ELECTION).borrowing(&[0, 1, 2]);
-        #[ignore = "make model"]
+        #[test_tag::tag(long)]
         with_unequal_promises: Design { promises: [5, 4, 3], ..with_borrower(RESTART) };
-        #[ignore = "make model"]
+        #[test_tag::tag(long)]
         with_a_promotion: with_borrower(ELECTION).changing(&[0, 1], &[0, 1, 2]);
-        #[ignore = "make model"]
+        #[test_tag::tag(long)]
         with_a_replaced_leader: with_borrower(Budget { transfers: 1, ..ELECTION }).changing(&[0, 1], &[1, 2]);
-        #[ignore = "make model"]
+        #[test_tag::tag(long)]
         with_one_voter_left: with_borrower(RESTART).changing(&[0, 1], &[0]);
-        #[ignore = "make model"]
+        #[test_tag::tag(long)]
         with_questions: Design::new(Budget { writes: 1, campaigns: 2, questions: 1, ..NOTHING });
-        #[ignore = "make model"]
+        #[test_tag::tag(long)]
         with_rounds_and_a_transfer: Design::new(Budget { transfers: 1, restarts: 1, ..rounds().budget });
-        #[ignore = "make model"]
+        #[test_tag::tag(long)]
         with_rounds_of_a_replaced_leader: rounds().changing(&[0, 1], &[1, 2]);
     }
 }

@@ -182,6 +182,7 @@ fn torn_write_is_removed_whichever_sectors_were_written() {
     assert_eq!(read_all(&group.crashed(|_| true).unwrap()).len(), 4, "a complete write is kept");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn either_frame_of_a_group_can_be_torn() {
     // A truncation begins a new frame.

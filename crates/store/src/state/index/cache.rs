@@ -228,6 +228,7 @@ mod tests {
         }
     }
 
+    #[test_tag::tag(slow)]
     #[test]
     fn records_and_bytes_are_bounded() {
         for value in [0, 1000, 100 << 10] {

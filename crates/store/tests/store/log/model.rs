@@ -105,6 +105,7 @@ impl Model {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
+    #[test_tag::tag(slow)]
     #[test]
     fn stores_agree_with_a_simple_model(calls in prop::collection::vec(call(), 1..40)) {
         for store in Store::all() {

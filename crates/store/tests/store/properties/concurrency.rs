@@ -15,7 +15,7 @@ use quorate_store::{
 };
 use quorate_types::{KeyRange, KeyValue, Limits, Op, Put, Range, Txn};
 
-use super::{apply, machine, memory, snapshot_of};
+use super::{apply, compact_fully, everything, get_all, machine, memory, reloaded, snapshot_of};
 
 const KEYS: u64 = 40;
 const ROUNDS: u64 = 400;
@@ -96,6 +96,7 @@ fn write(machine: &mut StateMachine) {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn reads_stay_consistent_while_writes_and_compaction_run() {
     let mut machine = machine();
@@ -108,9 +109,10 @@ fn reads_stay_consistent_while_writes_and_compaction_run() {
         write(&mut machine);
     });
     let reopened = StateMachine::open(machine.engine()).expect("the state opens");
-    assert_eq!(super::everything(&reopened), super::everything(&machine));
+    assert_eq!(everything(&reopened), everything(&machine));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_snapshot_has_one_revision_while_writes_and_compaction_run() {
     let mut machine = machine();
@@ -144,6 +146,7 @@ fn write_some(machine: &mut StateMachine, round: u64) {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn readers_see_a_replaced_state_at_once() {
     let (mut machine, mut other) = (machine(), machine());
@@ -152,9 +155,9 @@ fn readers_see_a_replaced_state_at_once() {
     let reader = machine.reader();
     let compactor = machine.compactor();
     let pinned = machine.pin();
-    machine.replace(super::reloaded(&other));
+    machine.replace(reloaded(&other));
     assert_eq!(reader.view().revision, 4);
-    assert_eq!(super::get_all(&reader, 0), super::get_all(&other.reader(), 0));
+    assert_eq!(get_all(&reader, 0), get_all(&other.reader(), 0));
     assert_eq!(
         compactor.step(1).expect("a step"),
         Step::Idle,
@@ -224,12 +227,13 @@ fn reader_with_hook() -> StateReader {
     let hook = move || {
         let revision = apply(&mut machine, &write_all(1)).revision;
         apply(&mut machine, &Operation::Compact(revision));
-        super::compact_fully(&machine);
+        compact_fully(&machine);
     };
     *engine.hook.lock().unwrap() = Some(Box::new(hook));
     reader
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_revision_compacted_during_a_read_is_reported_as_compacted_not_damaged() {
     let reader = reader_with_hook();
@@ -238,6 +242,7 @@ fn a_revision_compacted_during_a_read_is_reported_as_compacted_not_damaged() {
     assert!(matches!(refused, ReadError::Compacted { requested: 2, compacted: 3 }), "{refused}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_read_of_the_newest_revision_restarts_when_it_is_compacted_meanwhile() {
     let (result, view) =

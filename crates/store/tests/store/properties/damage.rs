@@ -43,6 +43,7 @@ fn assert_refused(bytes: &[u8]) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
+    #[test_tag::tag(slow)]
     #[test]
     fn a_snapshot_with_a_flipped_bit_is_refused(at in any::<prop::sample::Index>(), bit in 0..8u32) {
         let mut bytes = sample_snapshot().to_vec();
@@ -51,11 +52,13 @@ proptest! {
         assert_refused(&bytes);
     }
 
+    #[test_tag::tag(slow)]
     #[test]
     fn a_truncated_snapshot_is_refused(length in any::<prop::sample::Index>()) {
         assert_refused(&sample_snapshot()[..length.index(sample_snapshot().len())]);
     }
 
+    #[test_tag::tag(slow)]
     #[test]
     fn arbitrary_bytes_are_not_accepted_as_a_snapshot(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         assert_refused(&bytes);
@@ -63,6 +66,7 @@ proptest! {
         assert_refused(&disguised);
     }
 
+    #[test_tag::tag(slow)]
     #[test]
     fn an_engine_with_a_flipped_bit_is_refused(
         pair in any::<prop::sample::Index>(), at in any::<prop::sample::Index>(), bit in 0..8u32,
@@ -90,12 +94,14 @@ fn copy_of(pairs: &[(bytes::Bytes, bytes::Bytes)]) -> Arc<dyn Engine> {
     Arc::new(engine)
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_snapshot_with_trailing_bytes_is_refused() {
     assert_refused(&[sample_snapshot(), b"x"].concat());
     assert_refused(&[sample_snapshot(), sample_snapshot()].concat());
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn an_unknown_snapshot_format_is_refused_and_named_in_the_error() {
     let mut bytes = sample_snapshot().to_vec();
@@ -107,6 +113,7 @@ fn an_unknown_snapshot_format_is_refused_and_named_in_the_error() {
     );
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_header_can_be_read_alone() {
     let header = snapshot::read_header(&sample_snapshot()[..200]).expect("a header");
@@ -114,6 +121,7 @@ fn the_header_can_be_read_alone() {
     assert_eq!(header.membership.map(|(at, bytes)| (at.index, bytes)), Some((0, "members".into())));
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_snapshot_is_not_loaded_into_an_engine_with_data() {
     let error = StateMachine::load(sample().engine(), sample_snapshot()).err().expect("an error");
@@ -122,6 +130,7 @@ fn a_snapshot_is_not_loaded_into_an_engine_with_data() {
 
 /// A crash while loading a snapshot leaves an engine that has key records but no head, the record that stores
 /// the current revision.
+#[test_tag::tag(slow)]
 #[test]
 fn a_state_without_a_head_record_fails_to_open() {
     let pairs: Vec<_> = sample().engine().scan(&[0x10], &[0x11]).map(Result::unwrap).collect();

@@ -135,6 +135,7 @@ fn log() -> impl Strategy<Value = Vec<Operation>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
+    #[test_tag::tag(slow)]
     #[test]
     fn answers_and_history_agree_with_the_model(
         log in log(),
@@ -165,6 +166,7 @@ proptest! {
         }
     }
 
+    #[test_tag::tag(slow)]
     #[test]
     fn batches_and_interruptions_do_not_change_the_state(log in log(), actions in prop::collection::vec(between(), 1..12)) {
         let (one_by_one, expected) = run_with(&log, &[Between::Commit]);
@@ -176,6 +178,7 @@ proptest! {
         prop_assert_eq!(everything(&machine), everything(&one_by_one));
     }
 
+    #[test_tag::tag(slow)]
     #[test]
     fn a_loaded_snapshot_behaves_like_the_original_state(log in log(), later in log()) {
         let (mut original, _) = run_with(&log, &[Between::Commit, Between::Step(100)]);
@@ -189,6 +192,7 @@ proptest! {
         prop_assert_eq!(everything(&loaded), everything(&original));
     }
 
+    #[test_tag::tag(slow)]
     #[test]
     fn compaction_keeps_only_visible_versions(log in log()) {
         let (mut machine, _) = run_with(&log, &[Between::Commit, Between::Step(100)]);
@@ -204,6 +208,7 @@ proptest! {
     }
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_gap_in_the_log_is_refused() {
     let mut machine = machine();
@@ -218,6 +223,7 @@ fn a_gap_in_the_log_is_refused() {
     assert!(batch.apply_blank(LogId { term: 1, index: 5 }).is_err(), "the log must begin at index 0");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_stale_batch_is_refused() {
     let mut machine = machine();
@@ -229,6 +235,7 @@ fn a_stale_batch_is_refused() {
     assert!(error.to_string().contains("a batch that began at None"), "{error}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn in_format_2_a_delete_whose_answer_would_be_too_large_is_refused_and_changes_nothing() {
     let apply = |machine: &mut StateMachine, op: &Operation| apply_by(Rules::V2, machine, op);

@@ -75,6 +75,7 @@ fn can_run() -> bool {
     needs::test_hosts() && needs::tool("/usr/bin/python3")
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_tutorial_partitions_a_store_whose_strong_reads_pass_and_whose_stale_ones_are_caught() {
     if !can_run() || !needs::tool("etcd") {
@@ -108,6 +109,7 @@ fn the_tutorial_partitions_a_store_whose_strong_reads_pass_and_whose_stale_ones_
     assert!(stale.contains(", first server 10.213.0."), "{stale}");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_server_that_exits_a_missing_tool_and_forbidden_namespaces_are_explained() {
     if !can_run() {
@@ -131,6 +133,7 @@ fn a_server_that_exits_a_missing_tool_and_forbidden_namespaces_are_explained() {
     assert!(forbidden.contains("forbids user namespaces") && forbidden.contains("sysctl"), "{forbidden}");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_server_that_does_not_come_back_makes_the_run_void() {
     if !can_run() {
@@ -149,6 +152,7 @@ fn a_server_that_does_not_come_back_makes_the_run_void() {
     assert!(said.contains("member 1 does not listen on 10.213.0.1:80, but on 0.0.0.0:81"), "{said}");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_server_that_keeps_exiting_after_a_kill_makes_the_run_void_and_is_named_once() {
     if !can_run() {
@@ -165,6 +169,7 @@ fn a_server_that_keeps_exiting_after_a_kill_makes_the_run_void_and_is_named_once
     assert_eq!(said.matches("member 1 exited on its own (exit status: 7)").count(), 1, "{said}");
 }
 
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_pause_reaches_a_server_in_its_own_session_and_sigkill_leaves_nothing() {
     if !can_run() {

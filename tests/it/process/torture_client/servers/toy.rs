@@ -49,6 +49,7 @@ impl Toy {
     }
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_longer_partition_finds_the_writes_that_a_late_failover_loses() {
     if !can_run() {
@@ -58,6 +59,7 @@ fn a_longer_partition_finds_the_writes_that_a_late_failover_loses() {
     Toy::with(Home::new(), "exec python3 server.py deposed-late", "node1", &options, 1).says("lost-write: ");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_primary_that_stalls_and_goes_on_alone_has_not_failed_over() {
     if !can_run() {
@@ -68,6 +70,7 @@ fn a_primary_that_stalls_and_goes_on_alone_has_not_failed_over() {
         .says("not checked: failover: none was seen");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_server_that_takes_over_the_writes_is_a_failover() {
     if !can_run() {
@@ -78,6 +81,7 @@ fn a_server_that_takes_over_the_writes_is_a_failover() {
     assert!(!toy.said.contains("not checked: failover"), "{}", toy.said);
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn the_server_that_leads_is_the_first_to_be_paused_and_killed() {
     if !can_run() {
@@ -94,6 +98,7 @@ fn the_server_that_leads_is_the_first_to_be_paused_and_killed() {
     }
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_pass_names_the_failover_and_the_server_that_it_could_not_check() {
     if !can_run() {
@@ -105,6 +110,7 @@ fn a_pass_names_the_failover_and_the_server_that_it_could_not_check() {
     toy.says("not checked: the final state of the server 10.213.0.3:7000");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn the_final_reads_find_a_loss_on_one_server() {
     if !can_run() {
@@ -117,6 +123,7 @@ fn the_final_reads_find_a_loss_on_one_server() {
     toy.says("member 1 is complete");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_server_that_is_behind_or_broken_makes_the_run_void_and_stale_reads_do_not() {
     if !can_run() {
@@ -134,6 +141,7 @@ fn a_server_that_is_behind_or_broken_makes_the_run_void_and_stale_reads_do_not()
     });
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn the_next_fault_waits_until_the_store_works_again() {
     if !can_run() {
@@ -149,6 +157,7 @@ fn the_next_fault_waits_until_the_store_works_again() {
     }
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_store_that_stays_silent_ends_the_run_and_the_fault_is_named() {
     if !can_run() {
@@ -160,6 +169,7 @@ fn a_store_that_stays_silent_ends_the_run_and_the_fault_is_named() {
     toy.says("1 of 1 faults landed");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn a_server_that_refuses_damaged_files_gets_them_back_and_one_that_ignores_damage_is_caught() {
     if !can_run() {
@@ -178,6 +188,7 @@ fn a_server_that_refuses_damaged_files_gets_them_back_and_one_that_ignores_damag
     });
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn each_server_is_isolated_before_any_other_fault() {
     if !can_run() {
@@ -192,6 +203,7 @@ fn each_server_is_isolated_before_any_other_fault() {
     assert!(!turns.is_empty() && expected.starts_with(&turns), "{turns:?}");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn with_overlap_a_kill_happens_during_a_partition() {
     if !can_run() {
@@ -205,6 +217,7 @@ fn with_overlap_a_kill_happens_during_a_partition() {
     assert!(partition.from < kill.from && Some(kill.from) < partition.to, "{faults:?}");
 }
 
+#[test_tag::tag(long)]
 #[test]
 fn each_host_has_its_own_name_and_temporary_files_and_a_fault_runs_on_it() {
     if !can_run() {

@@ -197,6 +197,7 @@ fn serial(rng: &mut StdRng, txns: u64) -> History {
     history
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn serial_histories_are_valid_and_mutated_ones_agree_with_brute_force() {
     let mut rng = StdRng::seed_from_u64(5);
@@ -214,6 +215,7 @@ fn serial_histories_are_valid_and_mutated_ones_agree_with_brute_force() {
     assert!((300..2_700).contains(&bad), "{bad}");
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn both_tiers_together_agree_with_brute_force_with_and_without_the_model() {
     let mut rng = StdRng::seed_from_u64(6);

@@ -109,6 +109,7 @@ fn has(findings: &Findings, anomaly: &str) -> bool {
     findings.violations.iter().any(|violation| violation.anomaly == anomaly)
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn the_verdict_under_each_standard_agrees_with_brute_force() {
     let mut rng = StdRng::seed_from_u64(8);

@@ -320,6 +320,7 @@ fn numbers_are_grouped_by_thousands() {
     assert_eq!(counts(&History::default()).elections, 0);
 }
 
+#[test_tag::tag(slow)]
 #[test]
 fn a_long_history_keeps_the_operations_that_findings_refer_to() {
     let mut operations: Vec<Operation> =

@@ -75,6 +75,7 @@ impl Run {
     }
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test]
 async fn after_more_than_an_hour_the_journal_is_no_larger_and_every_read_is_accounted_for() {
     let (mut run, rounds) = (Run::new(), 75 * 60 * SECOND / ROUND);

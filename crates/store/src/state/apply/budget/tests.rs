@@ -315,6 +315,7 @@ fn a_write_whose_response_cannot_be_stored_is_rolled_back_and_can_be_retried() {
 }
 
 /// Regression: ranges visited compacted tombstones that were not yet removed, without being charged.
+#[test_tag::tag(slow)]
 #[test]
 fn compacted_tombstones_do_not_slow_down_a_transaction() {
     let mut store = Store::with_keys(KEYS_VISITED_MAX, 0);
