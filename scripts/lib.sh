@@ -2,11 +2,12 @@
 # What the scripts for checks and tests share. They source this file from the root of the checkout.
 
 # `make deps` installs tools here.
-PATH=$PWD/target/tools/bin:$PATH
+TOOLS=${TOOLS:-$PWD/target/tools}
+PATH=$TOOLS/bin:$PATH
 CARGO=${CARGO:-cargo}
 # As in the build of a wheel, so that PyO3 is compiled only once.
 export PYO3_NO_PYTHON=1
-# Under `make -j2`, Cargo would inherit the limit of two jobs.
+# Under `make -j`, Cargo would inherit the limit on jobs.
 unset MAKEFLAGS MFLAGS
 
 fail() {

@@ -28,7 +28,10 @@ jobs:
       options: --privileged --init
     timeout-minutes: 150
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
+        with:
+          # `make upgrade-test` builds the last release from the history.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$PWD"
       - run: apt-get update && apt-get install -y --no-install-recommends iproute2 systemd
       - uses: actions/setup-python@v6
@@ -37,23 +40,22 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 26
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
           go-version: stable
           cache-dependency-path: "**/go.sum"
-      - uses: Swatinem/rust-cache@v2
-      - run: .ci/run
-      - name: The long tier, each night and for each release
-        if: ${{ !cancelled() && (github.event_name == 'schedule' || github.ref_type == 'tag') }}
-        run: REQUIRE_ALL=1 make test-long
-      # The cache would keep only some of the tools' files.
-      - run: rm -rf target/tools
+      - uses: actions/cache@v5
+        with:
+          path: ~/.cache/quorate-ci
+          key: ci-${{ runner.arch }}-${{ hashFiles('Cargo.*', 'rust-toolchain.toml', 'scripts/deps.sh') }}
+      - name: CI, and all checks of a release each night and for each tag
+        run: .ci/run ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && 'release' || '' }}
 
   demo-on-macos:
     runs-on: macos-15
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - run: make demo
 
@@ -62,20 +64,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
-      - uses: actions/checkout@v5
-        with:
-          # `make upgrade-test` builds the last release from the history.
-          fetch-depth: 0
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.15"
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - run: make sweep
-      - run: make model
       - run: make mutants
-      - run: make upgrade-test
-      # The cache would keep only some of that release's files.
-      - run: rm -rf target/upgrade
 
   new-seeds:
     if: github.event_name == 'schedule'
@@ -85,7 +77,7 @@ jobs:
       # Each run has its own range of seeds, and a repeated run has the same range.
       FIRST: ${{ github.run_number }}0000
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - run: make sweep SEEDS=4000
       - run: make sweep SEEDS=1000 ARGS=--progress
@@ -95,8 +87,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-go@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
         with:
           go-version: stable
           cache-dependency-path: "**/go.sum"
@@ -131,7 +123,7 @@ jobs:
       options: --init
     timeout-minutes: 150
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$PWD"
       - uses: actions-rust-lang/setup-rust-toolchain@v1
         with:

@@ -5,12 +5,15 @@ cd "$(dirname "$0")/../.."
 . scripts/lib.sh
 
 $CARGO fmt --all -- --check
-$CARGO clippy --locked --workspace --all-targets --features cloud,otlp -- -D warnings
+
+export CARGO_BUILD_WARNINGS=deny
+lint() { $CARGO "$@" --locked --profile lint --workspace --features cloud,otlp; }
+
+lint clippy --all-targets
 # The simulator is not among all targets, because `cargo test` leaves it out.
-$CARGO clippy --locked --workspace --test sim --features cloud,otlp -- -D warnings
-$CARGO clippy --locked --package quorate --no-default-features --lib -- -D warnings
-# With an example among the targets, Cargo selects the same features as for clippy, and reuses the checked dependencies.
-RUSTDOCFLAGS="-D warnings" $CARGO doc --locked --keep-going --no-deps --workspace --lib --example embedded --features cloud,otlp
+lint clippy --test sim
+# This has to check the libraries again, so it does that without the features that only tests turn on.
+lint doc --keep-going --no-deps --lib
 
 features=$($CARGO tree --locked --package quorate --package quorate-python --all-features --edges normal --format '{f}')
 case $features in *mutants* | *weak-secrets*) fail "a release would have a feature that is only for tests" ;; esac

@@ -20,7 +20,7 @@ lint_python() {
 check_python_types() {
     for folder in $(sources '*.py' ':!tests' ':!crates/python/tests' | folders); do
         MYPYPATH=scripts:scripts/bench/lib:tests/hosts:crates/python mypy --config-file crates/python/pyproject.toml \
-            --follow-imports=silent --untyped-calls-exclude=network --cache-dir target/mypy --no-error-summary \
+            --follow-imports=silent --untyped-calls-exclude=network --cache-dir "$TOOLS/mypy" --no-error-summary \
             $(sources ":(glob)$folder/*.py")
     done
 }

@@ -26,7 +26,7 @@ describe() {
 
 # Optimizing the tool would take longer than all its runs.
 has cargo-semver-checks ||
-    CARGO_PROFILE_DEV_DEBUG=false $CARGO install --locked --debug --root target/tools cargo-semver-checks
+    CARGO_PROFILE_DEV_DEBUG=false $CARGO install --locked --debug --root "$TOOLS" cargo-semver-checks
 
 describe "$release" released
 describe . current

@@ -1,22 +1,22 @@
 #!/bin/sh
 # Runs one part of the Rust tests (docs/testing.md).
-#   scripts/test/rust.sh fast       all but the simulator and the tests in tests/slow.txt
-#   scripts/test/rust.sh docs       the examples in the documentation, and embedding.sh
-#   scripts/test/rust.sh slow       the tests in tests/slow.txt
-#   scripts/test/rust.sh sim        what only computes: the model, the simulator and the checker's tests
-#   scripts/test/rust.sh long-slow  the tests in tests/long.txt, which `slow` leaves out
-#   scripts/test/rust.sh long-sim   the simulator's tests named `long_tier::…`, which `sim` leaves out
+#   scripts/test/rust.sh fast                   the tests without a tag, apart from the simulator and the model
+#   scripts/test/rust.sh docs                   the examples in the documentation, and embedding.sh
+#   scripts/test/rust.sh rust ci|long [ARGS…]   the tests with the tag `slow`, or `long`
+#   scripts/test/rust.sh sim ci|long [ARGS…]    what only computes: the simulator, the model and the checker's tests
+#   scripts/test/rust.sh build dev|checked      only builds what the tests need of that profile
+# ARGS go to `cargo nextest run`, and can be parts of the tests' names.
 # With JITTER_MS=N, the fast and slow tests run with random delays of up to N ms (scripts/test/jitter.c).
-# shellcheck disable=SC2046,SC2086 # CARGO and the lists of names are split into words
+# shellcheck disable=SC2086 # CARGO and the lists of options are split into words
 set -eu
 cd "$(dirname "$0")/../.."
 . scripts/lib.sh
 
 cores=$(getconf _NPROCESSORS_ONLN)
-# These print the test runner's arguments that select, or skip, the list `slow` or `long`.
-only() { grep '^[^#]' "tests/$1.txt"; }
-without() { only "$1" | sed 's/^/--skip /'; }
-has_nextest() { $CARGO nextest --version >/dev/null 2>&1; }
+# Tests run this example. Clippy checks the others.
+unoptimized="--tests --example service"
+# The checker's tests run with the simulator's, because they too need to be optimized.
+computing="--workspace --exclude quorate-codegen --test sim --test model --test identity --test check"
 
 # Runs tests with Cargo alone. Most of them wait rather than compute, so there are more threads than cores.
 cargo_test() {
@@ -29,14 +29,14 @@ cargo_test() {
 
 fast() {
     [ "$(uname)" = Linux ] || fail "the tests need Linux; \`make demo\` also runs on macOS"
-    scripts/stage.sh $CARGO test --locked --tests --no-run
+    $CARGO test --locked --tests --no-run
     add_jitter
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
     trap 'exit 130' INT TERM HUP
     {
         result=ok
-        cargo_test --tests -- --quiet --skip smoke:: $(without slow) || result=FAILED
+        cargo_test --tests -- --quiet --skip smoke:: --skip ::slow:: --skip ::long:: || result=FAILED
         # The tests on real processes come last, one at a time, and are listed by name.
         cargo_test --test it -- --test-threads 1 smoke:: || result=FAILED
         echo $result >"$work/result"
@@ -48,49 +48,44 @@ fast() {
     [ "$result" = ok ]
 }
 
-# real_time FILTER…: runs tests that start the optimized binary.
-real_time() {
-    QUORATE_TEST_BIN=${QUORATE_TEST_BIN:-$(scripts/build.sh checked)}
-    export QUORATE_TEST_BIN
-    add_jitter
-    if has_nextest; then
-        # The checker's tests run with the simulator's, where they are optimized.
-        $CARGO nextest run --locked --test-threads $((cores + 2)) --filterset 'not binary(check)' -- "$@"
-    else
-        # This also builds the examples, which tests run.
-        $CARGO test --locked --no-run
-        $CARGO test --locked --no-fail-fast --tests -- --test-threads 1 "$@"
-    fi
-}
-
-# simulated FILTER…: simulated time does not depend on the machine, so these give way to the tests beside them.
-simulated() {
-    # The build does not give way, because other stages wait for Cargo's lock.
-    $CARGO test --locked --profile checked --test sim --test check --no-run
-    if has_nextest; then
-        nice -n 19 $CARGO nextest run --locked --cargo-profile checked --test sim --test check --show-progress counter -- "$@"
-    else
-        nice -n 19 $CARGO test --locked --profile checked --test sim -- "$@"
-    fi
-}
-
 docs() {
     $CARGO test --locked --doc -- --quiet
     scripts/test/embedding.sh
 }
 
-sim() {
-    $CARGO test --locked --profile checked --package quorate-model --no-run
-    nice -n 19 $CARGO test --locked --profile checked --package quorate-model -- --quiet
-    simulated --skip long_tier::
+# real_time TAG [ARGS…]: runs tests that start the optimized binary.
+real_time() {
+    tag=$1 && shift
+    can_check "the $tag tests" cargo-nextest || return 0
+
+    QUORATE_TEST_BIN=${QUORATE_TEST_BIN:-$(scripts/build.sh checked)}
+    export QUORATE_TEST_BIN
+    add_jitter
+    $CARGO nextest run --locked $unoptimized --test-threads $((cores + 2)) \
+        --filterset "test(::$tag::) and not binary(check)" "$@"
 }
 
-case "${1:-}" in
+# simulated FILTERSET [ARGS…]
+simulated() {
+    can_check "the simulator" cargo-nextest || return 0
+    $CARGO nextest run --locked --cargo-profile checked $computing --show-progress counter --filterset "$@"
+}
+
+build_checked() {
+    scripts/build.sh checked >/dev/null
+    $CARGO build --locked --profile checked $computing --lib
+}
+
+part=${1:-}${2:+ $2}
+shift $(($# < 2 ? $# : 2))
+case $part in
     fast) fast ;;
     docs) docs ;;
-    slow) real_time $(only slow) $(without long) ;;
-    sim) sim ;;
-    long-slow) real_time $(only long) ;;
-    long-sim) simulated long_tier:: ;;
-    *) fail "usage: $0 fast | docs | slow | sim | long-slow | long-sim" ;;
+    "rust ci") real_time slow "$@" ;;
+    "rust long") real_time long "$@" ;;
+    "sim ci") simulated 'not test(::long::)' "$@" ;;
+    "sim long") simulated 'test(::long::)' "$@" ;;
+    "build dev") $CARGO build --locked $unoptimized ;;
+    "build checked") build_checked ;;
+    *) fail "usage: $0 fast | docs | rust TIER [ARGS…] | sim TIER [ARGS…] | build PROFILE" ;;
 esac

@@ -27,7 +27,7 @@ CARGO = os.environ.get("CARGO", "cargo")
 PYTHON_MIN = (3, 15)
 
 # With the packages of `cargo test` and one of its tests, Cargo picks the same features, and reuses that build.
-LIKE_THE_TESTS = ["--workspace", "--exclude=quorate-codegen", "--exclude=quorate-model", "--test=sim"]
+LIKE_THE_TESTS = ["--workspace", "--exclude=quorate-codegen", "--test=sim"]
 
 # As on Alpine, Rust links musl statically by default, and then builds no shared library.
 LINK_MUSL_DYNAMICALLY = """--config=target.'cfg(target_env="musl")'.rustflags=["-Ctarget-feature=-crt-static"]"""
