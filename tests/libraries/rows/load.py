@@ -208,9 +208,14 @@ def many_waiters(cluster, library):
     """One client has 5,000 waiters. Each is queued or fails with a typed error, and the client keeps its other lock."""
     client = library.connect()
     own, rival = client.lock("own"), cluster.enqueue("busy")
-    waiters = begin_many(
-        lambda _: client.begin_lock("busy", HOUR), lambda calls: cluster.count("busy/") - 1 + count_failed(calls)
-    )
+
+    def count_settled(calls):
+        count = cluster.count("busy/") - 1 + count_failed(calls)
+        # Each new waiter then scans the queue. This scan waits behind those, so that they cannot pile up.
+        client.do("count", key="busy/")
+        return count
+
+    waiters = begin_many(lambda _: client.begin_lock("busy", HOUR), count_settled)
 
     time.sleep(10)  # The TTL of the other lock.
     client.expect_held(own)
