@@ -150,9 +150,12 @@ func (c *Client) txn(ctx context.Context, txn Txn, o writeOptions) (*TxnResponse
 	}
 
 	var done *pb.TxnResponse
-	if len(expiring) > 0 {
+	switch {
+	case len(expiring) > 0:
 		done, err = c.commitWithTTL(ctx, request, expiring, o)
-	} else {
+	case isReadOnly(request) && len(o.guards) == 0:
+		done, err = c.readTxn(ctx, request)
+	default:
 		done, err = c.commit(ctx, request, o)
 	}
 	if err != nil {
@@ -168,6 +171,18 @@ func (c *Client) txn(ctx context.Context, txn Txn, o writeOptions) (*TxnResponse
 		return nil, err
 	}
 	return &TxnResponse{Succeeded: succeeded, Results: results, Revision: int64(done.GetHeader().GetRevision())}, nil
+}
+
+func isReadOnly(txn *pb.Txn) bool {
+	mayWrite := func(op *pb.Op) bool { return op.GetRange() == nil }
+	return !slices.ContainsFunc(txn.ThenOps, mayWrite) && !slices.ContainsFunc(txn.ElseOps, mayWrite)
+}
+
+// readTxn makes a transaction as a linearizable read. In the session, its response would take the room of the writes.
+func (c *Client) readTxn(ctx context.Context, txn *pb.Txn) (*pb.TxnResponse, error) {
+	return c.call(ctx, plan{}, func(ctx context.Context, m *member) (*pb.TxnResponse, error) {
+		return pb.NewKvClient(m).Txn(ctx, &pb.TxnRequest{Txn: txn})
+	})
 }
 
 func (c *Client) commit(ctx context.Context, txn *pb.Txn, o writeOptions) (*pb.TxnResponse, error) {

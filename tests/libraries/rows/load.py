@@ -8,7 +8,7 @@ from concurrent.futures import FIRST_COMPLETED, wait
 from harness.library import Call, expect_success, outcomes
 from harness.network import THROTTLED_BYTES_PER_SECOND
 from harness.stalls import Stalls
-from harness.table import row
+from harness.table import meet, row
 from harness.waiting import eventually
 from network import background
 from rig import within
@@ -258,6 +258,16 @@ def large_transactions(cluster, library):
     expect_success(txns)
     assert {tuple(call.value()) for call in txns} == {(200_000,)}, "a transaction has not read the document"
     assert {pair["version"] for pair in cluster.pairs(f"{library}/")} == {"1"}, "a transaction was applied twice"
+
+
+@row()
+def reading_transaction(cluster, library):
+    """A transaction that only reads needs no session, so its response takes no room from those of writes."""
+    yield lambda: cluster.put("document")
+    assert library.connect().do("txn", gets=["document"]) == [1]
+
+    yield meet
+    assert cluster.calls("Txn") and not cluster.calls("Open"), "a library has opened a session"
 
 
 @row("locks", "watches", flags=["--leases-max=40", "--watches-max=40"], apart=True, long=True)
