@@ -1,6 +1,10 @@
 //! Members that respond slowly, because of `--round-trip` or a busy machine.
 
-use std::time::{Duration, Instant};
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt,
+    time::{Duration, Instant},
+};
 
 use tokio::{
     io::copy_bidirectional,
@@ -57,8 +61,15 @@ fn a_distance_at_which_no_leader_lasts_is_refused() {
 async fn a_member_that_takes_seconds_to_respond_still_starts() {
     let place = Place::new();
     let hidden = ports::free_addr();
-    let mut start = place.start_command(&["--nodes", "1"]);
-    start.env("QUORATE_LISTEN_CLIENT", &hidden);
+
+    // Member 1 listens on the hidden port, and clients reach it through a slow proxy.
+    let program = place.parent.path().join("member");
+    let hide = format!(r#"case "$*" in *node-1*) set -- "$@" --listen-client {hidden} ;; esac"#);
+    let script = format!("#!/bin/sh\n{hide}\nexec '{}' \"$@\"\n", cli::binary().display());
+    fs::write(&program, script).unwrap();
+    fs::set_permissions(&program, Permissions::from_mode(0o755)).unwrap();
+
+    let start = place.start_command(&["--program", program.to_str().unwrap()]);
     let started = spawn_blocking(|| cli::finish(start));
 
     // The member's usual port must be free until the command has checked it.
