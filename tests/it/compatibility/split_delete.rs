@@ -31,7 +31,7 @@ async fn a_split_delete_prints_the_revisions_that_undo_it() {
     assert_eq!(undone["restored"], 10_050);
 }
 
-#[test_tag::tag(slow)]
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_split_delete_finds_a_lock_before_its_first_batch() {
     let mut members = Members::of(&Release::second(), WAL);

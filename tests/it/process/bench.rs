@@ -46,7 +46,7 @@ fn assert_sane(report: &Value) {
     assert!(number(report, "client_cpu_us_per_op") > 0.0, "{report}");
 }
 
-#[test_tag::tag(slow)]
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_workload_is_measured_without_an_error() {
     let cluster = Cluster::three().await;

@@ -25,7 +25,7 @@ async fn three_curl_commands_lock_write_and_release() {
 }
 
 /// The worker's first endpoint accepts connections and never answers, like a paused member.
-#[test_tag::tag(slow)]
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_node_worker_fails_over() {
     needs::require!(tool("curl"), probed("Node 18", "node -e 'fetch, AbortSignal.timeout(1)'"));

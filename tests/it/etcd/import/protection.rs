@@ -98,7 +98,7 @@ async fn add_administrator(store: &Node, user: &str) {
     }
 }
 
-#[test_tag::tag(slow)]
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_target_must_require_as_much_as_the_source() {
     let authority = Authority::create();

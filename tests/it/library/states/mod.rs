@@ -77,7 +77,7 @@ async fn calls_fail_at_their_deadline_in_a_lasting_outage_and_loops_go_on() {
     check(&both_timings(&[State::LastingOutage])).await;
 }
 
-#[test_tag::tag(slow)]
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn writes_name_the_cure_for_a_full_member_and_loops_work_after_it() {
     check(&both_timings(&[State::FullDisk, State::FullIndex])).await;

@@ -321,7 +321,7 @@ async fn backups_made(cluster: &Cluster) -> BTreeMap<u64, u64> {
     made
 }
 
-#[test_tag::tag(slow)]
+#[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn another_member_takes_over_periodic_backups_when_the_one_making_them_dies() {
     const KEPT: usize = 2;

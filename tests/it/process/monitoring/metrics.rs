@@ -76,7 +76,7 @@ async fn a_stream_is_handled_when_it_ends() {
     reaches(address, HANDLED, &watch, 1.0).await;
 }
 
-#[test_tag::tag(slow)]
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn the_metrics_of_peers_follow_traffic_and_failures() {
     let mut cluster = patient_cluster(&[]).await;

@@ -175,7 +175,7 @@ fn check_all<T: Send>(cells: Vec<T>, check: impl Fn(T) -> Option<String> + Sync)
     assert!(complaints.is_empty(), "{} of {count} cells fail:\n{}", complaints.len(), complaints.join("\n"));
 }
 
-#[test_tag::tag(slow)]
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_command_that_does_not_wait_reports_the_outage_and_names_a_running_lookup() {
     let Some(names) = NameServer::in_own_network() else { return };
@@ -278,7 +278,7 @@ async fn a_command_that_needs_no_endpoints_looks_nothing_up() {
     assert_eq!(names.queries(), 0);
 }
 
-#[test_tag::tag(slow)]
+#[test_tag::tag(long)]
 #[tokio::test]
 async fn a_command_that_uses_a_members_files_reports_the_outage() {
     let mut cluster = Cluster::three().await;

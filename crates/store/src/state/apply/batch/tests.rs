@@ -145,7 +145,7 @@ fn the_time_is_recorded_while_the_corrupt_alarm_is_raised() {
 }
 
 /// A follower that is catching up can apply all these expiries in one batch.
-#[test_tag::tag(slow)]
+#[test_tag::tag(long)]
 #[test]
 fn expiring_many_leases_in_one_batch_is_not_much_slower_than_one_by_one() {
     const ENDS: u64 = 400;
