@@ -55,11 +55,13 @@ macro_rules! test_releases {
         mod $check {
             use super::*;
 
+            #[test_tag::tag(slow)]
             #[tokio::test(flavor = "multi_thread")]
             async fn sample() {
                 $check(Release::sample().into()).await;
             }
 
+            #[test_tag::tag(long)]
             #[tokio::test(flavor = "multi_thread")]
             async fn others() {
                 let mut others = Release::all();
