@@ -57,7 +57,7 @@ unoptimized() {
     fi
 }
 
-optimized() { stage "build: checked" nice scripts/test/rust.sh build checked; }
+optimized() { stage "build: checked" scripts/test/rust.sh build checked; }
 
 # These only compute, so they use the CPU time that the other tests leave while they wait.
 computing() {
