@@ -7,7 +7,7 @@ NODES   ?= 3
 DIR     ?= .cluster
 # The last release: `make upgrade-test` starts from it, and `make record-release` records it.
 FROM    ?= 0946a7ca
-OLD     := $(abspath $(or $(CI_CACHE),target))/upgrade/$(FROM)
+OLD     := $(or $(CI_CACHE),target)/upgrade/$(FROM)
 # Its snippets and examples, after the upgrade steps of the changelog.
 OLD_PROGRAMS := $(OLD)-programs
 # A build of that release. It is built from the history unless this variable names one.
@@ -67,15 +67,16 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 
 # Runs a command, and then lists the checks and tests that it has skipped.
 LIST_SKIPS := scripts/skips.sh
+NO_ARGS = $(if $(ARGS),$(error ARGS go to the test runner of one suite: also give SUITE))
 
 test: compiler ## Run the fast tests, which need only Rust and a C compiler
 	@$(LIST_SKIPS) scripts/test/rust.sh fast
 
-test-ci: $(if $(SUITE),deps) ## Run the tests that each change must pass: make test-ci [SUITE=go] [ARGS='-run Watch']
-	@$(if $(SUITE),$(LIST_SKIPS) scripts/test/suite.sh ci $(SUITE) $(ARGS),scripts/test/stages.sh ci)
+test-ci: $(if $(SUITE),deps) ## Run the tests that each change must pass: make test-ci [SUITE=go [ARGS='-run Watch']]
+	@$(if $(SUITE),$(LIST_SKIPS) scripts/test/suite.sh ci $(SUITE) $(ARGS),$(NO_ARGS) scripts/test/stages.sh ci)
 
-test-long: $(if $(SUITE),deps) ## Run all other tests: make test-long [SUITE=rust] [ARGS=process::memory]
-	@$(if $(SUITE),scripts/deps.sh --long && $(LIST_SKIPS) scripts/test/suite.sh long $(SUITE) $(ARGS),scripts/test/stages.sh long)
+test-long: $(if $(SUITE),deps) ## Run all other tests: make test-long [SUITE=rust [ARGS=process::memory]]
+	@$(if $(SUITE),scripts/deps.sh --long && $(LIST_SKIPS) scripts/test/suite.sh long $(SUITE) $(ARGS),$(NO_ARGS) scripts/test/stages.sh long)
 
 check: deps ## Run all format checks, linters and type checkers
 	@$(LIST_SKIPS) scripts/check/all.sh
@@ -181,7 +182,7 @@ upgrade-test: deps $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Test this build with 
 		$(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade mixed_clients
 	python3 tests/upgrade/steps.py $(OLD) $(OLD_PROGRAMS)
 	CARGO="$(CARGO)" python3 tests/upgrade/rust_programs.py $(OLD_PROGRAMS)
-	REQUIRE_PYTHON=1 QUORATE_TEST_SOURCES="$(OLD_PROGRAMS)" scripts/test/python.sh all -o python_files=last_release.py
+	REQUIRE_PYTHON=1 QUORATE_TEST_SOURCES="$(abspath $(OLD_PROGRAMS))" scripts/test/python.sh all -o python_files=last_release.py
 
 install-test: compiler ## Install and embed the last commit; needs root: make install-test [PROFILE=dev]
 	@scripts/test/install.sh $(or $(PROFILE),release)
@@ -190,7 +191,7 @@ deploy-test: $(if $(QUORATE_BIN),,build) ## Test with systemd and Docker in an e
 	@scripts/test/guest/run.sh $(ARGS)
 
 record-release: compiler $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Record the data and names of a release: make record-release FROM=COMMIT
-	QUORATE_RELEASE=$(FROM) QUORATE_OLD_SOURCE="$(OLD)" QUORATE_OLD_BIN="$(abspath $(QUORATE_OLD_BIN))" \
+	QUORATE_RELEASE=$(FROM) QUORATE_OLD_SOURCE="$(abspath $(OLD))" QUORATE_OLD_BIN="$(abspath $(QUORATE_OLD_BIN))" \
 		$(CARGO) test --locked --test it -- --ignored --nocapture record_a_release
 
 playground-picture: deps $(if $(QUORATE_BIN),,build) ## Take the picture of the playground in the README again

@@ -28,7 +28,7 @@ stage() (
     shift
 
     { times=$({ time scripts/skips.sh "$@" >&3 2>&4; } 2>&1) || result=FAILED; } 3>&1 4>&2
-    echo "$result $times $name" >>"$work/stages"
+    echo "$result ${times:-0 0 0} $name" >>"$work/stages"
 )
 
 # suites TIER SUITE…
@@ -102,7 +102,7 @@ summarize() {
 processor() { sed -n '/^model name/ { s/.*: //p; q }' /proc/cpuinfo; }
 
 scripts/deps.sh --build
-all_stages 2>&1 | tee "$work/output"
+all_stages 2>&1 | tee "$work/output" || echo "FAILED 0 0 0 a stage that was killed" >>"$work/stages"
 
 if grep -q ^FAILED "$work/stages"; then
     summarize FAILED

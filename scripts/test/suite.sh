@@ -9,9 +9,11 @@ case ${1:-}/${2:-} in
     *) fail "usage: $0 ci|long SUITE [ARGS…]" ;;
 esac
 
+no_arguments() { [ $# -eq 0 ] || fail "the suite $suite takes no arguments"; }
+
 case $tier/$suite in
-    ci/docs) scripts/test/rust.sh docs ;;
-    long/targets) scripts/check/targets.sh ;;
+    ci/docs) no_arguments "$@" && scripts/test/rust.sh docs ;;
+    long/targets) no_arguments "$@" && scripts/check/targets.sh ;;
     */rust | */sim) scripts/test/rust.sh "$suite" "$tier" "$@" ;;
     */python | */go | */libraries | */browser) "scripts/test/$suite.sh" "$tier" "$@" ;;
     */hosts) scripts/test/hosts.sh --tier "$tier" "$@" ;;

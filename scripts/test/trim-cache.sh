@@ -11,6 +11,7 @@ gib_max=12
 for profile in dev checked lint; do
     $CARGO clean --locked --quiet --workspace --profile $profile
 done
+$CARGO clean --locked --quiet --workspace --profile lint --target aarch64-apple-darwin
 rm -rf "${CI_CACHE:?}/build/tmp"
 
 kib=$(du -sk "$CI_CACHE" | cut -f 1)
