@@ -520,7 +520,7 @@ fn fit_value_into_request(limits: &mut Limits) {
     limits.value_bytes_max += limits.request_bytes_max.saturating_sub(Limits::default().request_bytes_max);
 
     let excess = limits.request_bytes_min().saturating_sub(limits.request_bytes_max);
-    limits.value_bytes_max = limits.value_bytes_max.saturating_sub(excess);
+    limits.value_bytes_max = limits.value_bytes_max.saturating_sub(excess).max(1);
 }
 
 fn one_line(text: &str) -> String {

@@ -69,7 +69,7 @@ fn values_shrink_to_fit_into_a_request_unless_their_limit_is_set() {
     }
 
     let too_small = load(&["--request-bytes-max", "8KiB"]).expect("loads");
-    assert!(too_small.validate().is_err(), "no value fits");
+    assert!(too_small.validate().is_err_and(|error| error.to_string().contains("request_bytes_max is 8192")));
 
     let chosen = load(&["--request-bytes-max", "1536KiB", "--value-bytes-max", "1536KiB"]).expect("loads");
     assert!(chosen.validate().is_err(), "a limit that was set is never lowered");
