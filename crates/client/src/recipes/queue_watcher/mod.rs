@@ -20,9 +20,9 @@ use futures::{StreamExt, TryFutureExt, future::BoxFuture};
 use quorate_types::{
     CallOptions, Error, Guard, Header, KeyRange, LeaseId, LockKey, LockMode, Revision, Watch, mutant::Mutant,
 };
-use tokio::time::{Duration, Instant};
+use tokio::time::Instant;
 
-use self::wait::{Behind, Next, POLL_INTERVAL, Wait, Woken};
+use self::wait::{Behind, Next, Wait, Woken, poll_interval};
 use super::{
     backoff::{Backoff, retry},
     loss::lock_lost,
@@ -32,10 +32,6 @@ use crate::{
     api::{Api, WatchStream},
     backend::SharedBackend,
 };
-
-/// The longest time between two polls. A waiter does not notice when it moves up in the queue, so without a
-/// cap its interval would stay long.
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// The number of entries that an exclusive waiter reads first. Any entry ahead blocks it, so it reads only enough to get
 /// past a few unrelated keys.
@@ -206,8 +202,7 @@ impl QueueWatcher {
         let queue = LockKey::queue(&self.entry.name);
         let is_any_key = self.entry.blocked_by == BlockedBy::AnyKey;
 
-        let intervals = if is_any_key { 1 } else { u32::try_from(position + 1).unwrap_or(u32::MAX) };
-        let poll_at = Instant::now() + POLL_INTERVAL.saturating_mul(intervals).min(POLL_INTERVAL_MAX);
+        let poll_at = Instant::now() + poll_interval(if is_any_key { 0 } else { position });
 
         // The watches start right after the read, so that they miss no change.
         let changes = |keys| Watch { start_revision: revision + 1, ..Watch::new(keys) };

@@ -12,13 +12,24 @@ use tokio::time::{Duration, Instant, sleep_until, timeout_at};
 use crate::{api::WatchStream, backend::SharedBackend};
 
 /// The base interval at which a waiter rereads the queue. Waiters poll because a partitioned member cannot
-/// notify its watchers. A waiter with n entries ahead polls every n + 1 intervals, so those near the front
-/// react quickly and those further back add little load.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// notify its watchers.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A waiter that has not run for this long was frozen. The events that it then finds are of unknown age, and later ones
 /// may still be on their way. A waiter that runs looks at the clock twice in this time.
 const FROZEN_AFTER: Duration = Duration::from_secs(1);
+
+/// Returns the time until a waiter with `position` entries ahead polls. Waiters near the front react quickly, and those
+/// further back add little load.
+pub(super) fn poll_interval(position: u64) -> Duration {
+    let position = u32::try_from(position).unwrap_or(u32::MAX);
+
+    // A waiter does not notice when it moves up in the queue, so without a cap its interval would stay long. But each
+    // poll makes the member scan the whole queue. If thousands of waiters shared one cap, their polls would come
+    // together, and delay the reads of the first waiter.
+    let cap = Duration::from_secs(60).max(Duration::from_millis(100) * position);
+    (POLL_INTERVAL * position.saturating_add(1)).min(cap)
+}
 
 /// Why a wait ended.
 pub(super) enum Woken {
@@ -199,5 +210,23 @@ fn events_of(update: Option<Result<WatchUpdate, Error>>) -> Result<Option<(Heade
             Err(Woken::ReadQueue { changed_at: 0 })
         }
         Some(Err(error)) => Err(Woken::WatchFailed(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_waiter_of_a_short_queue_polls_within_a_minute() {
+        assert_eq!([0, 1, 11, 600].map(|position| poll_interval(position).as_secs()), [5, 10, 60, 60]);
+    }
+
+    #[test]
+    fn the_polls_of_a_long_queue_do_not_come_together() {
+        let due_within = |limit| (0..100_000).filter(|position| poll_interval(*position) <= limit).count();
+
+        assert_eq!(due_within(Duration::from_secs(60)), 601);
+        assert_eq!(due_within(Duration::from_secs(70)), 701);
     }
 }
