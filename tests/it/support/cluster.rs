@@ -386,6 +386,11 @@ impl Cluster {
 
     /// Waits until a member answers a linearizable read, and reports that it is ready. Panics at once if its process exits.
     pub async fn wait_ready(&self, id: NodeId) {
+        self.wait_ready_within(id, SOON).await;
+    }
+
+    /// Like [`Cluster::wait_ready`], for a member that has much data to recover.
+    pub async fn wait_ready_within(&self, id: NodeId, limit: Duration) {
         let node = self.node(id).within(Duration::from_secs(2));
         let probe = || async {
             node.get("ready-probe", Level::Linearizable).await.map_err(|error| error.to_string())?;
@@ -394,8 +399,8 @@ impl Cluster {
         };
         // A test may run the process itself, from `serve_command`.
         let watched = self.members[&id].process.as_ref().map(|process| (id, process));
-        if let Err(error) = launcher::wait_ready(watched.as_slice(), SOON, probe).await {
-            panic!("member {id} did not become ready within {SOON:?}: {error}");
+        if let Err(error) = launcher::wait_ready(watched.as_slice(), limit, probe).await {
+            panic!("member {id} did not become ready within {limit:?}: {error}");
         }
     }
 

@@ -3,6 +3,7 @@
 use std::fs;
 
 use crate::support::{
+    SOON,
     cluster::{Cluster, Spec},
     memory_limit::MemoryLimit,
 };
@@ -30,7 +31,8 @@ impl Small {
     async fn launch(&mut self, flags: &[&str]) {
         let command = self.cluster.serve_command(1, &[&["--snapshot-log-bytes", "4GiB"], flags].concat());
         self.cluster.spawn(1, self.limit.apply(&command));
-        self.cluster.wait_ready(1).await;
+        // The log can have half a million entries to apply.
+        self.cluster.wait_ready_within(1, 5 * SOON).await;
     }
 
     /// Kills the member, and starts it with default settings.
