@@ -225,8 +225,8 @@ pub enum LockMode {
     Exclusive,
     /// Any number of shared holders, or one exclusive holder.
     Shared,
-    /// At most this many holders, as in a semaphore. All users of the lock should pass the same
-    /// number.
+    /// At most this many holders, as in a semaphore. If callers pass different numbers, each is bound by
+    /// the lowest among its own and those of the holders and waiters ahead of it.
     Permits(u32),
 }
 

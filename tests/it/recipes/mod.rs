@@ -12,4 +12,5 @@ mod locks;
 mod long_queues;
 mod losses;
 mod overwritten;
+mod semaphores;
 mod wrong_use;

@@ -6,12 +6,12 @@
 //! |---|---|
 //! | exclusive, or an etcd client's | it is first |
 //! | shared | every entry ahead is shared |
-//! | permits(n) | every entry ahead is a permit, and there are fewer than n |
+//! | permits(n) | every entry ahead is a permit, and there are fewer than the lowest n among them and itself |
 //!
 //! All holders therefore have the same kind of mode, and a waiter of another kind blocks everything
-//! that queues after it, so no mode starves another. Users of one lock should agree on n. If they
-//! do not, each entry uses its own n: a permit(3) can hold the lock while a permit(1) ahead of it
-//! still waits.
+//! that queues after it, so no mode starves another. The holders are the first entries of the queue, and
+//! are never more than any of them allows. No entry can join ahead of a holder, and a deletion never
+//! blocks an entry, so a holder stays one.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -246,7 +246,7 @@ impl Queue {
 pub(super) enum Blocker {
     /// The key of the entry that must be deleted. Once it is gone, other entries may still block the waiter.
     Key(Bytes),
-    /// The number of entries ahead that must be deleted, in any order.
+    /// At least this many entries ahead must be deleted. If all have the same number of permits, any of them will do.
     Count(usize),
 }
 
@@ -268,12 +268,30 @@ pub(super) fn blocker(mode: LockMode, ahead: &[Entry]) -> Option<Blocker> {
     }
 
     // Among compatible entries, only a lack of permits blocks.
+    (ahead.len() >= lowest_limit(mode, ahead)).then(|| Blocker::Count(fewest_deletions(mode, ahead)))
+}
+
+/// Returns the number of holders that an entry with this mode allows, including itself.
+fn limit(mode: LockMode) -> usize {
     match mode {
-        LockMode::Permits(permits) if ahead.len() >= permits as usize => {
-            Some(Blocker::Count(ahead.len() + 1 - permits as usize))
-        }
-        _ => None,
+        LockMode::Exclusive => 1,
+        LockMode::Shared => usize::MAX,
+        LockMode::Permits(permits) => permits as usize,
     }
+}
+
+/// Returns the number of holders that an entry with this mode and all entries ahead of it allow.
+fn lowest_limit(mode: LockMode, ahead: &[Entry]) -> usize {
+    ahead.iter().map(|entry| limit(entry.mode)).fold(limit(mode), usize::min)
+}
+
+/// Returns the fewest deletions that can free a permit. In that best case, the entries with the lowest limits leave
+/// first, because each of them then raises the limit too.
+fn fewest_deletions(mode: LockMode, ahead: &[Entry]) -> usize {
+    let mut limits: Vec<_> = ahead.iter().map(|entry| limit(entry.mode).min(limit(mode))).collect();
+    limits.sort_unstable();
+
+    (0..ahead.len()).find(|&deleted| ahead.len() - deleted < limits[deleted]).unwrap_or(ahead.len())
 }
 
 /// The deletions that a blocked waiter waits for.
@@ -303,27 +321,30 @@ pub(super) fn awaited(mode: LockMode, nearest: Blocker, mut ahead: Vec<Entry>, s
                 None => Awaited::Blocker(Blocker::Key(key)),
             }
         }
-        Blocker::Count(1) if is_near_front => {
+        // With more entries ahead than the lowest limit, it matters which of them leaves, so the waiter reads again.
+        Blocker::Count(1) if is_near_front && ahead.len() == lowest_limit(mode, &ahead) => {
             Awaited::AnyOf(ahead.iter().map(|entry| Bytes::copy_from_slice(&entry.kv.key)).collect())
         }
         Blocker::Count(count) => Awaited::Blocker(Blocker::Count((count - 1).max(1))),
     }
 }
 
-/// Marks the entries that hold the lock. All holders have the same kind of mode as the first entry, so one
-/// pass suffices.
+/// Marks the entries that hold the lock. They are the first ones of the queue, so one pass suffices.
 pub(super) fn mark_holders(entries: Vec<Entry>) -> Vec<LockEntry> {
     let kind = |mode: LockMode| std::mem::discriminant(&mode);
     let first = entries.first().map(|entry| kind(entry.mode));
-    let same_kind = entries.iter().take_while(|entry| Some(kind(entry.mode)) == first).count();
 
-    let holds = |position: usize, mode: LockMode| match mode {
-        LockMode::Exclusive => position == 0,
-        LockMode::Shared => position < same_kind,
-        LockMode::Permits(permits) => position < same_kind && position < permits as usize,
-    };
+    let mut holders = 0;
+    let mut allowed = usize::MAX;
+    for entry in &entries {
+        allowed = allowed.min(limit(entry.mode));
+        if Some(kind(entry.mode)) != first || holders >= allowed {
+            break;
+        }
+        holders += 1;
+    }
 
-    let mark = |(position, Entry { mode, kv })| LockEntry { holds: holds(position, mode), kv, mode };
+    let mark = |(position, Entry { mode, kv })| LockEntry { holds: position < holders, kv, mode };
     entries.into_iter().enumerate().map(mark).collect()
 }
 
@@ -362,8 +383,82 @@ mod tests {
         assert_eq!(holders(&[P(2), P(2), P(2)]), [true, true, false]);
         assert_eq!(holders(&[P(3), X, P(3)]), [true, false, false]);
         assert_eq!(holders(&[S, P(3), S]), [true, false, false]);
-        assert_eq!(holders(&[P(1), P(3)]), [true, true], "each entry uses its own number of permits");
         assert_eq!(holders(&[]), [false; 0]);
+    }
+
+    #[test]
+    fn the_lowest_number_of_permits_ahead_applies() {
+        use LockMode::Permits as P;
+        assert_eq!(holders(&[P(1), P(3)]), [true, false]);
+        assert_eq!(holders(&[P(3), P(1), P(3)]), [true, false, false]);
+        assert_eq!(holders(&[P(3), P(2), P(3)]), [true, true, false]);
+        assert_eq!(holders(&[P(3), P(3), P(3), P(1)]), [true, true, true, false]);
+    }
+
+    #[test]
+    fn a_waiter_wakes_only_for_its_turn_if_all_numbers_agree() {
+        let mode = LockMode::Permits(3);
+        let awaited_behind = |count: usize| {
+            let ahead = entries(&vec![mode; count]);
+            awaited(mode, blocker(mode, &ahead).expect("no permit is free"), ahead, 0)
+        };
+
+        assert!(matches!(awaited_behind(3), Awaited::AnyOf(keys) if keys.len() == 3));
+        for count in 4..10 {
+            assert_eq!(awaited_behind(count), Awaited::Blocker(Blocker::Count(count - 3)));
+        }
+    }
+
+    /// Returns every queue of up to five permits with numbers from 1 to 4.
+    fn semaphores() -> impl Iterator<Item = Vec<LockMode>> {
+        let queue = |length: u32, digits: u32| -> Vec<LockMode> {
+            (0..length).map(|at| LockMode::Permits(digits / 4_u32.pow(at) % 4 + 1)).collect()
+        };
+        (1..=5).flat_map(move |length| (0..4_u32.pow(length)).map(move |digits| queue(length, digits)))
+    }
+
+    /// The model: a permit holds if it and every entry ahead allow that many holders.
+    fn fits(mode: LockMode, ahead: &[Entry]) -> bool {
+        let allows = |mode| matches!(mode, LockMode::Permits(permits) if permits as usize > ahead.len());
+        allows(mode) && ahead.iter().all(|entry| allows(entry.mode))
+    }
+
+    #[test]
+    fn every_small_semaphore_follows_the_model_after_any_deletions_and_partial_reads() {
+        for modes in semaphores() {
+            let mut ahead = entries(&modes);
+            let mode = ahead.pop().expect("an entry").mode;
+            let holds = fits(mode, &ahead);
+            assert_eq!(holders(&modes).last(), Some(&holds), "{modes:?}");
+            assert_eq!(blocker(mode, &ahead).is_none(), holds, "{modes:?}");
+
+            // The waiter has read all but the `skipped` oldest entries.
+            let waits = (0..ahead.len()).filter_map(|skipped| {
+                let read = &ahead[skipped..];
+                Some(awaited(mode, blocker(mode, read)?, read.to_vec(), skipped as u64))
+            });
+            let waits: Vec<_> = waits.collect();
+            assert_eq!(waits.is_empty(), holds, "{modes:?}");
+
+            for deleted in 0..1_u32 << ahead.len() {
+                let kept = (0..ahead.len()).filter(|&at| deleted & (1_u32 << at) == 0);
+                let left: Vec<_> = kept.map(|at| ahead[at].clone()).collect();
+                let is_gone = |key: &Bytes| left.iter().all(|entry| entry.kv.key != key);
+                let is_free = fits(mode, &left);
+                assert!(is_free || !holds, "{modes:?} without {deleted:b} has lost a holder");
+
+                for wait in &waits {
+                    let is_right = match wait {
+                        Awaited::AnyOf(keys) => keys.iter().any(is_gone) == is_free,
+                        Awaited::Blocker(Blocker::Key(key)) => is_gone(key) || !is_free,
+                        Awaited::Blocker(Blocker::Count(count)) => {
+                            ahead.len() - left.len() >= *count || !is_free
+                        }
+                    };
+                    assert!(is_right, "{modes:?} without {deleted:b} waits for {wait:?}");
+                }
+            }
+        }
     }
 
     #[test]
@@ -426,7 +521,7 @@ mod tests {
             for holder in holders {
                 match holder.mode {
                     LockMode::Exclusive => prop_assert_eq!(count, 1),
-                    LockMode::Permits(_) => prop_assert!(count <= 3, "3 is the largest number of permits"),
+                    LockMode::Permits(permits) => prop_assert!(count <= permits as usize),
                     LockMode::Shared => {}
                 }
             }

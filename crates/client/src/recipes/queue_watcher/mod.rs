@@ -6,7 +6,8 @@
 //! A waiter that is next in line takes the lock as soon as its watch reports the deletion that frees it, so no read
 //! delays the handover. The other waiters wait for the deletion that makes them next in line, and then read the queue
 //! again. One deletion therefore wakes only two exclusive waiters (no thundering herd). A waiter learns its position
-//! only when it reads the queue.
+//! only when it reads the queue. If the entries of a semaphore differ in their number of permits, a waiter reads again
+//! after the fewest deletions that could free a permit.
 //!
 //! A read that follows the waiter's own write, or a deletion that it has seen, needs no quorum. It only has to
 //! include that change. Any state that does so was current at some moment during the call, so a grant based on it is
