@@ -108,8 +108,12 @@ async fn ask_to_leave(State(leave): State<Arc<Notify>>) -> StatusCode {
 }
 
 fn failure(error: quorate::Error) -> (StatusCode, String) {
-    let status =
-        if error.retryable() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::INTERNAL_SERVER_ERROR };
+    let status = match error {
+        // This copy serves no more, but another one may.
+        quorate::Error::ShuttingDown | quorate::Error::Stopped(_) => StatusCode::SERVICE_UNAVAILABLE,
+        _ if error.retryable() => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    };
     (status, error.to_string())
 }
 

@@ -315,7 +315,7 @@ pub(super) fn log_error(request_id: &str, error: &Error) {
 /// Returns whether the request itself caused the error, or is likely to be sent again. Clients repeat their calls for as
 /// long as an outage or an overload lasts, so a line for each would fill the disk.
 fn is_refusal(error: &Error) -> bool {
-    if error.retryable() || error.is_invalid() {
+    if error.is_retryable_with_failover() || error.is_invalid() {
         return true;
     }
 

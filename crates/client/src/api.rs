@@ -293,7 +293,7 @@ pub trait WatchApi: Send + Sync {
     ///
     /// # Errors
     /// `Invalid` or `TooLarge` for a bad request; `Overloaded` if the member has too many watches;
-    /// `NotReady` or `ShuttingDown` if it serves none. A client tries other members until its timeout, and
+    /// `NotReady` if it serves none, or `ShuttingDown` from a node. A client tries other members until its timeout, and
     /// can also fail with `Connection` or `Deadline`.
     ///
     /// `Compacted` always comes from the stream, even if the start revision is already compacted, so that

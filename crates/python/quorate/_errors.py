@@ -24,7 +24,7 @@ class Error(Exception):
     reason: str = ""
     """A stable name for the cause, such as `no_leader`."""
     retryable: bool = False
-    """Whether it is safe to send the same request again, and that might succeed."""
+    """Whether it is safe to send the same request again, and that might succeed. It is false once a `Node` has ended."""
     start_cause: StartCause | None = None
     """Why `Node.start` has failed. It is None for the errors of other calls."""
     limit: int | None = None
@@ -99,6 +99,8 @@ _CLASSES: dict[str, type[Error]] = {
     "no_space": Unavailable,
     "not_acquired": NotAcquired,
     "permission_denied": PermissionDenied,
+    "shutting_down": Unavailable,
+    "stopped": Unavailable,
     "too_large": Invalid,
     "wait_timeout": Unavailable,
 }

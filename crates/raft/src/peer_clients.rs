@@ -453,7 +453,7 @@ mod tests {
         let clients = PeerClients::new(3, 7, Env::real().net(), BTreeMap::new());
         let leader = clients.to(1, "127.0.0.1:1").unwrap();
         let error = leader.failed(&to_status(&Error::Removed(3), ""), RequestKind::Write);
-        assert!(error.retryable() && !error.maybe_committed(), "{error:?}");
+        assert!(matches!(error, Error::Stopped(_)), "{error:?}");
         assert!(*clients.removal().borrow());
     }
 

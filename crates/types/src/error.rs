@@ -163,10 +163,11 @@ pub enum Error {
     /// The leader cannot reach a quorum. The request had no effect and can be retried.
     #[error("the leader has no quorum")]
     NoQuorum,
-    /// The member has started but not yet recovered its state. Try another member.
+    /// The member cannot serve for now, for example because it has not yet recovered its state. A client also returns this
+    /// if it finds only members that are stopping. The request had no effect and can be retried.
     #[error("member is not ready: {0}")]
     NotReady(String),
-    /// The member is shutting down. The request had no effect. Try another member.
+    /// The node is shutting down, or has shut down. The request had no effect, and a retry on this node cannot succeed.
     #[error("member is shutting down")]
     ShuttingDown,
     /// The leader does not hold the valid lease that a read at [`Level::Lease`](crate::Level::Lease)
@@ -229,7 +230,8 @@ pub enum Error {
         /// The amount that must stay free for this write.
         needed: u64,
     },
-    /// The member has failed, or has learned of its removal, and serves no more requests. The text is the cause.
+    /// The member has failed, or has learned of its removal, and serves no more requests, so a retry on this node
+    /// cannot succeed. The text is the cause.
     #[error("member has stopped: {0}")]
     Stopped(String),
     /// No member could be reached, or the connection was lost before the answer arrived.

@@ -71,19 +71,20 @@ impl Error {
     }
 
     /// Whether a retry of the same request is safe and might succeed. A timeout is not retryable, because the call has
-    /// used up the time that its caller allowed.
+    /// used up the time that its caller allowed. Neither are [`ShuttingDown`](Error::ShuttingDown) and
+    /// [`Stopped`](Error::Stopped), because a `Node` never serves again after them.
     pub fn retryable(&self) -> bool {
-        matches!(
-            self.class(),
-            Class::Early | Class::Unqualified | Class::Unavailable | Class::Overloaded | Class::Stopping
-        )
+        matches!(self.class(), Class::Early | Class::Unqualified | Class::Unavailable | Class::Overloaded)
     }
 }
 
 /// The workspace's own questions about an error. Users have [`Error::retryable`] and [`Error::maybe_committed`].
 pub trait ErrorClass {
+    /// Like [`Error::retryable`], for a caller that can move to another member if this one is stopping.
+    fn is_retryable_with_failover(&self) -> bool;
+
     /// The field `retryable` of an error in gRPC or JSON. Its reader has tried only one member, so the field also
-    /// covers a timeout without effect, and a member that was removed.
+    /// covers a timeout without effect, and a member that is stopping or was removed.
     ///
     /// A wait for a lock that has timed out is not retryable. A loop that follows the field would otherwise wait forever.
     fn is_retryable_on_wire(&self) -> bool;
@@ -114,11 +115,15 @@ pub trait ErrorClass {
 }
 
 impl ErrorClass for Error {
+    fn is_retryable_with_failover(&self) -> bool {
+        self.retryable() || self.class() == Class::Stopping
+    }
+
     fn is_retryable_on_wire(&self) -> bool {
         match self.class() {
             Class::Lagging | Class::Removed => true,
             Class::Unanswered => !self.maybe_committed() && !self.is_not_acquired(),
-            _ => self.retryable(),
+            _ => self.is_retryable_with_failover(),
         }
     }
 

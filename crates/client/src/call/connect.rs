@@ -94,7 +94,7 @@ impl Client {
             // The member would refuse any call but the login that follows.
             return Ok(());
         }
-        let error_of = |status| Error::from(AttemptError::from_status(&status, address, Kind::Read));
+        let error_of = |status| AttemptError::from_status(&status, address, Kind::Read).error().clone();
         match connection.probe(token).await.map_err(error_of) {
             Ok(list) => {
                 self.learn_members(address, &list)?;

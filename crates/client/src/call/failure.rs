@@ -85,7 +85,17 @@ impl From<AttemptError> for Error {
     fn from(failure: AttemptError) -> Error {
         let (AttemptError::HeldBack(error) | AttemptError::Silence(error) | AttemptError::Other(error)) =
             failure;
-        error
+        without_members_end(error)
+    }
+}
+
+/// Converts a member's error for the client's caller. `ShuttingDown` and `Stopped` are final, but a client's next call can
+/// reach another member, or the same one after its restart.
+pub(crate) fn without_members_end(error: Error) -> Error {
+    match error {
+        Error::ShuttingDown => Error::NotReady("it is shutting down".to_owned()),
+        Error::Stopped(why) => Error::NotReady(format!("it has stopped: {why}")),
+        error => error,
     }
 }
 

@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     Client, ScanAnswer,
-    call::{Answered, Plan},
+    call::{Answered, Plan, failure::without_members_end},
     connection::{pipeline::Transport, services},
     pb::v1,
 };
@@ -138,7 +138,9 @@ impl<T> Rest<T> {
     async fn next(&mut self) -> Result<Option<T>, Error> {
         let late = |_| Error::deadline(format!("the next chunk from {}", self.endpoint));
         let chunk = timeout(self.chunk_timeout, self.stream.message()).await.map_err(late)?;
-        chunk.map_err(|status| convert::from_status(&status, &self.endpoint, RequestKind::Read))
+        chunk
+            .map_err(|status| convert::from_status(&status, &self.endpoint, RequestKind::Read))
+            .map_err(without_members_end)
     }
 }
 

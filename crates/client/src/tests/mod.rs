@@ -328,6 +328,21 @@ fn within(millis: u64) -> CallOptions {
 }
 
 #[tokio::test]
+async fn a_client_leaves_a_stopping_member_and_its_own_error_is_retryable() {
+    use_idle_time();
+    for (end, text) in
+        [(Error::ShuttingDown, "is shutting down"), (Error::Stopped("its disk".into()), "its disk")]
+    {
+        let (_, stopping) = Member::start(1, (0..100).map(|_| Act::Fail(end.clone()))).await;
+        let error = client(&[&stopping]).put_with(put(), within(500)).await.expect_err("no member serves");
+        assert!(error.retryable() && error.to_string().contains(text), "{error:?}");
+
+        let (_, serving) = Member::start(2, []).await;
+        client(&[&stopping, &serving]).put_with(put(), within(5000)).await.expect("written");
+    }
+}
+
+#[tokio::test]
 async fn a_write_that_was_not_sent_is_retried_on_another_member() {
     use_idle_time();
     let (member, address) = Member::start(1, []).await;

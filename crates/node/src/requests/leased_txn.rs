@@ -44,7 +44,7 @@ impl Node {
             if may_have_copies {
                 error.is_final_refusal()
             } else {
-                !error.retryable() && !error.is_inconclusive()
+                !error.is_retryable_with_failover() && !error.is_inconclusive()
             }
         };
         if let (Ok(granted), Err(error)) = (granted, &answer)

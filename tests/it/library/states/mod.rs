@@ -270,7 +270,11 @@ fn judge(
     if let Some(cause) = cause.filter(|_| !moves_on) {
         let ended_before = needs == Needs::OwnCopy && result.is_ok() && ended < timeline.state_began;
         let is_at_once = ended <= timeline.state_began + AT_ONCE;
-        return expect(ended_before || (says(cause) && is_at_once), &format!("\"{cause}\" at once"));
+        let is_final = result.as_ref().is_err_and(|error| !error.retryable());
+        return expect(
+            ended_before || (says(cause) && is_at_once && is_final),
+            &format!("\"{cause}\" at once, and not retryable"),
+        );
     }
 
     match (state, needs) {

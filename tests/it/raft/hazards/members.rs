@@ -391,7 +391,7 @@ async fn h7_a_leader_without_peers_shuts_down_within_its_timeout() {
     let took = members.stop(leader).await;
     assert!(took < Duration::from_secs(5), "took {took:?}, but the timeout is 4 s");
     let error = writing.await.expect("no panic").expect_err("no quorum could commit it");
-    assert!(error.maybe_committed() || error.retryable(), "{error:?}");
+    assert!(error.maybe_committed() || error == quorate::Error::ShuttingDown, "{error:?}");
 }
 
 #[test_tag::tag(slow)]

@@ -79,13 +79,14 @@ pub(crate) fn decide(kind: Kind, error: &Error) -> Retry {
 }
 
 fn is_repeatable(kind: Kind, error: &Error) -> bool {
+    let is_retryable = error.is_retryable_with_failover();
     match kind {
         // For a write, `FutureRevision` comes from the replicated state machine, so every member would return
         // the same error.
         Kind::Write | Kind::IdempotentWrite if matches!(error, Error::FutureRevision { .. }) => false,
-        Kind::Write if Mutant::RetriedWithoutSession.is_on() => error.retryable() || error.is_inconclusive(),
-        Kind::Write => error.retryable(),
-        Kind::Read | Kind::IdempotentWrite => error.retryable() || error.is_inconclusive(),
+        Kind::Write if Mutant::RetriedWithoutSession.is_on() => is_retryable || error.is_inconclusive(),
+        Kind::Write => is_retryable,
+        Kind::Read | Kind::IdempotentWrite => is_retryable || error.is_inconclusive(),
     }
 }
 
