@@ -39,20 +39,20 @@ Examples:
   quorate put greeting hi --prev-kv
   quorate put reservations/42 ann --ttl 10m
   quorate put session/me alive --lease $(quorate lease grant --ttl 30s)
-  quorate put report done --guard jobs/nightly/00c0ffee00c0ffeex:1201
+  quorate put report done --guard locks/nightly/00c0ffee00c0ffeex:1201
   quorate put -- -5 minus-five";
 
 pub(super) const DEL: &str = "\
 Exit code 1 if no key was deleted. `quorate undo` reverts a deletion while the cluster keeps its history. After \
 deleting a range, `del` warns if the cluster is so full that it may discard that history within seconds.
 
-If a range contains a lock or an election, `del` names it, deletes nothing and exits with 2, unless you pass --force. This check \
-needs the permission to read the whole range, and is skipped without it. While other clients keep adding keys to a range that has \
-leases, the check can miss a lock that is taken just before the delete, and `del` then warns.
+If a range contains a lock or an election, `del` names it, deletes nothing and exits with 2, unless you pass --force. It also \
+exits with 2 if it cannot rule out a lock: if the user may not read the whole range, or if the range has keys with leases and \
+other clients keep adding keys to it.
 
 A range that is too large for one write is deleted in several revisions, with a warning. Other clients can see and change \
-the remaining keys in the meantime. `del` prints exactly its own revisions, even if it fails or is interrupted. With \
---prev-kv, such a range is rejected instead.
+the remaining keys in the meantime, and `del` stops if they take a lock there. It prints exactly its own revisions, even if it \
+fails or is interrupted. With --prev-kv, such a range is rejected instead.
 
 Examples:
   quorate del greeting
@@ -306,7 +306,7 @@ This scans all keys with the prefix.
 
 Examples:
   quorate locks
-  quorate locks jobs/ -o json";
+  quorate locks locks/ -o json";
 
 pub(super) const EXPORT: &str = "\
 An export has one line of JSON for each key, all from one revision. `load` also reads the output of `consul kv export` \

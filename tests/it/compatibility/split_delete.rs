@@ -59,7 +59,36 @@ async fn a_split_delete_finds_a_lock_before_its_first_batch() {
             client.delete(entry.clone()).await.unwrap();
         }
         let deleted = del(if is_forced { &["--force"] } else { &[] }).expect(0);
-        assert!(deleted.stderr.contains("more than 10000 keys"), "{deleted:?}");
+        assert!(deleted.stderr.contains("in several revisions"), "{deleted:?}");
         assert_eq!(count().await, 0);
     }
+}
+
+#[test_tag::tag(long)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_split_delete_stops_at_a_new_lock_and_reports_what_it_has_deleted() {
+    const KEYS: u64 = 60_000;
+    let mut members = Members::of(&Release::second(), WAL);
+    members.start(&[]).await;
+    let client = members.client(1);
+    let count = async || client.range(KeyRange::prefix("many/")).count().await.unwrap();
+
+    let grant = Grant { id: 0, ttl: NEVER, session: false };
+    let lease = client.grant(grant, CallOptions::default()).await.unwrap().result.id;
+    let entry = format!("many/~job/{lease:016x}x");
+    put_many(&client, "many/", KEYS as _, 0).await;
+
+    let endpoint = members.client_addr(1).to_owned();
+    let deleting = tokio::task::spawn_blocking(move || {
+        cli::run(&["del", "many/", "--prefix", "--endpoints", &endpoint, "--timeout", "30s", "-o", "json"])
+    });
+    while count().await == KEYS && !deleting.is_finished() {}
+    client.put(entry.clone(), "").lease(lease).await.unwrap();
+
+    let refused = deleting.await.unwrap().expect(2);
+    let deleted = KEYS + 1 - count().await;
+    assert!(refused.stderr.contains(&format!("stopped after deleting {deleted} keys")), "{refused:?}");
+    assert!(refused.stderr.contains("--force"), "{refused:?}");
+    assert_eq!(refused.json()["deleted"], deleted);
+    assert!(client.get(entry).await.unwrap().value().is_some());
 }

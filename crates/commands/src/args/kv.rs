@@ -128,7 +128,7 @@ pub struct DelArgs {
     /// Print the deleted key-value pairs.
     #[arg(long)]
     pub prev_kv: bool,
-    /// Delete a range even if it contains locks or elections. Their holders lose them.
+    /// Delete a range without checking it for locks and elections. Their holders lose them.
     #[arg(long)]
     pub force: bool,
     #[command(flatten)]

@@ -2,6 +2,7 @@
 //!
 //! A transaction cannot test for an entry, so the delete has a condition that rules one out. At first, that is that no key
 //! has a lease. If one has, the range is searched, and the next condition is that no key was created after the search.
+//! If no condition holds, nothing is deleted.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +14,9 @@ use quorate_types::{
     LockKey, Op, OpResult, Operator, Range, Refusal, Revision, Txn, WriteAnswer, error::printable,
 };
 
-use crate::{Context, args::GuardArgs, note};
+use crate::{Context, args::GuardArgs};
 
-/// How often a conditional delete, or a search, is tried. Clients that keep creating keys can defeat every condition, so the
-/// delete then runs without one, directly after the last search.
+/// How often a range is searched. Clients that keep creating keys can defeat every condition, so the delete is then refused.
 const ATTEMPTS_MAX: usize = 5;
 
 /// How many locks a message names. A search ends when it has found more.
@@ -49,64 +49,68 @@ impl Deleter {
     /// Deletes a range in one revision.
     ///
     /// # Errors
-    /// `Invalid` if the range contains a lock that must be spared. A range that is too large for one write has been
-    /// checked as a whole when that error is returned.
-    pub async fn delete(&mut self, delete: &Delete) -> Result<Deleted, Error> {
+    /// `Invalid` if locks must be spared, and the range contains one or may contain one. A range that is too large for one
+    /// write is searched before that error is returned, so that a split delete rarely has to stop halfway.
+    pub async fn delete(&self, delete: &Delete) -> Result<Deleted, Error> {
         if !self.spares_locks {
-            return self.delete_anyway(delete).await;
+            return self.client.delete_with(delete.clone(), self.write_options.clone()).await;
         }
 
         match self.delete_unless_locked(delete).await {
-            // A condition needs the permission to read. If the user may not write either, this delete fails too.
+            // A condition needs the permission to read. `--force` helps only a user who may delete the range.
             Err(error) if error.refusal() == Some(Refusal::PermissionDenied) => {
-                self.spares_locks = false;
-                let deleted = self.delete_anyway(delete).await?;
-                note("the range was not checked for locks, because this user may not read all of it");
-                Ok(deleted)
+                self.check_may_delete(delete).await?;
+                Err(cannot_rule_out_locks("this user may not read all of it"))
             }
             outcome => outcome,
         }
     }
 
     async fn delete_unless_locked(&self, delete: &Delete) -> Result<Deleted, Error> {
-        let mut condition = (Operator::Equal, CompareTarget::Lease(0));
+        let compare = |operator, target| Compare { keys: delete.keys.clone(), operator, target };
+        let without_leases = compare(Operator::Equal, CompareTarget::Lease(0));
+        let mut condition = without_leases.clone();
         let mut unsearched = Range::new(delete.keys.clone());
 
         for _ in 0..ATTEMPTS_MAX {
-            let (operator, target) = condition;
-            let compare = Compare { keys: delete.keys.clone(), operator, target };
-            let is_too_large = match self.delete_if(compare, delete).await {
+            let too_large = match self.delete_if(condition.clone(), delete).await {
                 Ok(Some(deleted)) => return Ok(deleted),
-                Ok(None) => false,
-                // Such a range is also too large to delete, which the delete without a condition reports.
-                Err(error) if error.limit() == Some(Limit::KeysVisited) => true,
+                Ok(None) => None,
+                Err(error) if error.limit() == Some(Limit::KeysVisited) => Some(error),
                 Err(error) => return Err(error),
             };
 
-            let found = self.search_latest(&unsearched).await?;
+            let found = match self.search(unsearched.clone()).await {
+                // A busy cluster that is nearly full can compact the revision during the search.
+                Err(Error::Compacted { .. }) => continue,
+                found => found?,
+            };
             if !found.names.is_empty() {
                 return Err(Error::Invalid(format!(
                     "the range contains {}: choose another range, or pass --force to take locks away from their holders",
                     found.describe()
                 )));
             }
+            if let Some(error) = too_large {
+                return Err(error);
+            }
 
             unsearched.min_create_revision = found.revision + 1;
-            condition = (Operator::Less, CompareTarget::CreateRevision(found.revision + 1));
-            if is_too_large {
-                break;
-            }
+            condition = compare(Operator::Less, CompareTarget::CreateRevision(found.revision + 1));
         }
 
-        let deleted = self.delete_anyway(delete).await?;
-        if deleted.result.deleted > 0 {
-            self.warn_of_locks(Range { revision: deleted.header.revision - 1, ..unsearched }).await;
-        }
-        Ok(deleted)
+        // The keys with leases may have gone meanwhile, and new keys without one cannot defeat this condition.
+        let deleted = self.delete_if(without_leases, delete).await?;
+        deleted.ok_or_else(|| {
+            cannot_rule_out_locks("it has keys with leases, and other clients keep changing it")
+        })
     }
 
-    async fn delete_anyway(&self, delete: &Delete) -> Result<Deleted, Error> {
-        self.client.delete_with(delete.clone(), self.write_options.clone()).await
+    /// Fails unless the user may delete the range. A transaction needs the permissions for both of its branches, and
+    /// without a compare it never runs the second one.
+    async fn check_may_delete(&self, delete: &Delete) -> Result<(), Error> {
+        let txn = Txn { else_ops: vec![Op::Delete(delete.clone())], ..Txn::default() };
+        self.client.txn_with(txn, self.write_options.clone()).await.map(drop)
     }
 
     /// Returns `None` if the compare does not hold.
@@ -118,30 +122,6 @@ impl Deleter {
 
         let Some(OpResult::Delete(result)) = result.results.pop() else { return Ok(None) };
         Ok(Some(WriteAnswer { header, write, result }))
-    }
-
-    /// Names the locks that were taken between the last search and the delete.
-    async fn warn_of_locks(&self, unsearched: Range) {
-        match self.search(unsearched).await {
-            Ok(found) if found.names.is_empty() => {}
-            Ok(found) => {
-                note(format_args!("warning: also deleted {}, taken just before the delete", found.describe()))
-            }
-            Err(error) => note(format_args!(
-                "warning: cannot tell whether a lock was taken just before the delete: {error}"
-            )),
-        }
-    }
-
-    /// Starts again if the revision is compacted during the search, as it may be in a busy cluster that is nearly full.
-    async fn search_latest(&self, range: &Range) -> Result<Found, Error> {
-        for _ in 1..ATTEMPTS_MAX {
-            match self.search(range.clone()).await {
-                Err(Error::Compacted { .. }) => {}
-                outcome => return outcome,
-            }
-        }
-        self.search(range.clone()).await
     }
 
     async fn search(&self, range: Range) -> Result<Found, Error> {
@@ -176,6 +156,13 @@ impl Deleter {
     fn read(&self, range: Range) -> RangeRequest<'_, Client> {
         RangeRequest::of_range(&self.client, range, Consistency::default(), self.read_options.clone())
     }
+}
+
+fn cannot_rule_out_locks(why: &str) -> Error {
+    Error::Invalid(format!(
+        "cannot tell whether the range contains a lock, because {why}: pass --force to delete it anyway, which takes \
+         any locks away from their holders"
+    ))
 }
 
 impl Found {

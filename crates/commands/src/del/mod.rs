@@ -37,11 +37,12 @@ struct SplitObject<'a> {
 pub(super) async fn del(context: &mut Context<'_>, args: DelArgs) -> Result<ExitCode, Failure> {
     let delete = Delete { keys: args.keys.range(), prev_kv: args.prev_kv };
     let is_range = delete.keys.single().is_none();
-    let mut deleter = Deleter::new(context, args.guards, is_range && !args.force);
+    let deleter = Deleter::new(context, args.guards, is_range && !args.force);
 
     let deleted = match deleter.delete(&delete).await {
-        Err(error @ Error::TooLarge { limit, .. })
-            if error.limit() == Some(Limit::KeysDeleted) && !delete.prev_kv =>
+        Err(error)
+            if let Some(limit) = exceeded_key_limit(&error)
+                && !delete.prev_kv =>
         {
             split(context, delete.keys, deleter, limit).await?
         }
@@ -53,6 +54,12 @@ pub(super) async fn del(context: &mut Context<'_>, args: DelArgs) -> Result<Exit
         warn_if_history_is_at_risk(context).await;
     }
     Ok(success_if(deleted > 0 || args.missing_ok))
+}
+
+/// Returns the limit on the keys of one write, if a delete or its condition has exceeded it.
+fn exceeded_key_limit(error: &Error) -> Option<u64> {
+    let Error::TooLarge { limit, .. } = error else { return None };
+    matches!(error.limit(), Some(Limit::KeysDeleted | Limit::KeysVisited)).then_some(*limit)
 }
 
 /// Warns if the cluster may soon discard the history that `undo` needs. Any member can tell, so the first answer counts.
@@ -128,12 +135,23 @@ impl Batches {
         limit: u64,
         interrupt: &Interrupt,
     ) -> Result<WriteAnswer<DeleteResult>, Failure> {
+        // Use half the limit, because other clients may add keys in the meantime.
+        let mut keys_max = limit / 2;
         loop {
-            // Use half the limit, because other clients may add keys in the meantime.
-            let batch = Batch::read(context, &rest, limit / 2).await?;
+            let batch = Batch::read(context, &rest, keys_max).await?;
             interrupt.check()?;
 
-            let answer = self.delete(batch.keys).await?;
+            let answer = match self.delete(batch.keys).await {
+                // An old log format lets a condition visit more keys than a write may delete.
+                Err(error)
+                    if let Some(limit) = exceeded_key_limit(&error)
+                        && keys_max > 1 =>
+                {
+                    keys_max = keys_max.min(limit) / 2;
+                    continue;
+                }
+                answer => answer?,
+            };
             let Some(next) = batch.rest else { return Ok(answer) };
             rest = next;
         }

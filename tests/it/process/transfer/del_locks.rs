@@ -26,6 +26,20 @@ fn del(cluster: &Cluster, options: &[&str]) -> Done {
     block_in_place(|| cluster.cli(&[&["del", "app/", "--prefix", "--timeout", "30s"], options].concat()))
 }
 
+fn keep_adding_keys(cluster: &Cluster, lease: LeaseId) -> JoinSet<()> {
+    let client = connect(cluster);
+    let mut writers = JoinSet::new();
+    for writer in 0..8 {
+        let client = client.clone();
+        writers.spawn(async move {
+            for number in 0..u64::MAX {
+                client.put(format!("app/{writer}-{number}"), "v").lease(lease).await.unwrap();
+            }
+        });
+    }
+    writers
+}
+
 #[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn every_form_of_a_range_spares_a_lock() {
@@ -113,26 +127,40 @@ async fn locks_behind_many_keys_are_named() {
 async fn busy_writers_neither_block_a_delete_nor_hide_a_lock() {
     let cluster = member(&[]).await;
     let client = connect(&cluster);
+    let mut writers = keep_adding_keys(&cluster, 0);
 
-    for lease in [0, grant(&cluster, 0).await] {
-        let mut writers = JoinSet::new();
-        for writer in 0..8 {
-            let client = client.clone();
-            writers.spawn(async move {
-                for number in 0..u64::MAX {
-                    client.put(format!("app/{writer}-{number}"), "v").lease(lease).await.unwrap();
-                }
-            });
-        }
-
-        for _ in 0..3 {
-            assert_eq!(del(&cluster, &["--missing-ok"]).expect(0).stderr, "");
-        }
-        let held = client.lock("app/job").ttl(NEVER).await.unwrap();
-        del(&cluster, &[]).expect(2);
-        held.release().await.unwrap();
-        writers.shutdown().await;
+    for _ in 0..3 {
+        assert_eq!(del(&cluster, &["--missing-ok"]).expect(0).stderr, "");
     }
+    let _held = client.lock("app/job").ttl(NEVER).await.unwrap();
+    assert!(del(&cluster, &[]).expect(2).stderr.contains(r#"the lock "app/job""#));
+    writers.shutdown().await;
+}
+
+#[test_tag::tag(slow)]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_busy_range_with_leases_needs_force() {
+    let cluster = member(&[]).await;
+    let (client, lease) = (connect(&cluster), grant(&cluster, 0).await);
+    let mut writers = keep_adding_keys(&cluster, lease);
+
+    // A delete can succeed in a pause of the writers.
+    let mut refusal = None;
+    for _ in 0..20 {
+        client.put("app/witness", "v").lease(lease).await.unwrap();
+        refusal = Some(del(&cluster, &[])).filter(|done| done.code != Some(0));
+        if refusal.is_some() {
+            break;
+        }
+    }
+    let refused = refusal.expect("the writers defeat every condition").expect(2);
+    assert!(refused.stderr.contains("keep changing") && refused.stderr.contains("--force"), "{refused:?}");
+    assert!(client.get("app/witness").await.unwrap().value().is_some());
+    del(&cluster, &["--force"]).expect(0);
+
+    writers.shutdown().await;
+    client.put("app/witness", "v").lease(lease).await.unwrap();
+    del(&cluster, &[]).expect(0);
 }
 
 #[test_tag::tag(slow)]
@@ -167,27 +195,26 @@ async fn a_lock_that_is_taken_during_a_delete_survives() {
 
 #[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_who_may_not_read_can_delete() {
+async fn a_user_who_may_not_read_needs_force() {
     let cluster = member(&[]).await;
     let lease = grant(&cluster, 0).await;
     write(&cluster, &["put", "app/data", "v"]);
     write(&cluster, &["put", &format!("app/open/job/{lease:016x}x"), "", "--lease", &lease.to_string()]);
 
     let password = enable_users(&cluster, &[("write", "app/"), ("read", "app/open/"), ("read", "other/")]);
-    let as_ann = |prefix| {
-        cluster.cli(&[
-            "del",
-            prefix,
-            "--prefix",
-            "--user",
-            "ann",
-            "--password-file",
-            password.path().to_str().unwrap(),
-        ])
+    let as_ann = |arguments: &[&str]| {
+        let user = ["--user", "ann", "--password-file", password.path().to_str().unwrap()];
+        cluster.cli(&[&["del"], arguments, &user].concat())
     };
-    as_ann("app/open/").expect(2);
-    assert!(!as_ann("other/").expect(5).stderr.contains("locks"));
+    assert!(as_ann(&["app/open/", "--prefix"]).expect(2).stderr.contains(r#"the lock "app/open/job""#));
 
-    let deleted = as_ann("app/").expect(0);
-    assert!(deleted.stdout.starts_with("2 deleted") && deleted.stderr.contains("not checked"), "{deleted:?}");
+    // Force cannot help a user who may not write.
+    for prefix in ["other/", "secret/"] {
+        assert!(!as_ann(&[prefix, "--prefix"]).expect(5).stderr.contains("--force"));
+    }
+
+    let refused = as_ann(&["app/", "--prefix"]).expect(2);
+    assert!(refused.stderr.contains("may not read") && refused.stderr.contains("--force"), "{refused:?}");
+    as_ann(&["app/data"]).expect(0);
+    assert!(as_ann(&["app/", "--prefix", "--force"]).expect(0).stdout.starts_with("1 deleted"));
 }
