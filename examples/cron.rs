@@ -58,7 +58,7 @@ async fn schedule(
     name: &'static str,
     report: &mpsc::Sender<JobRun>,
 ) -> Result<(), quorate::Error> {
-    let leadership = client.elect("cron/report").ttl(Duration::from_secs(2)).value(name).await?;
+    let leadership = client.elect("locks/report").ttl(Duration::from_secs(2)).value(name).await?;
     println!("{name} is the leader, epoch {}", leadership.token());
     let lost = leadership.lost();
     loop {

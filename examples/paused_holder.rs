@@ -40,7 +40,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 /// and the write.
 async fn work(key: &str, amount: u64, endpoints: &str) -> Result<(), Box<dyn Error>> {
     let client = Client::connect(endpoints.split(','))?;
-    let lock = client.lock(format!("{key}/lock")).ttl(TTL).await?;
+    let lock = client.lock(format!("locks/{key}")).ttl(TTL).await?;
     let balance = balance(&client, key).await? + amount;
     // Checking the lock before the write does not help, because the pause comes after the check.
     assert!(lock.is_held());

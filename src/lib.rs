@@ -17,7 +17,7 @@
 //! ```no_run
 //! # async fn example() -> Result<(), quorate::Error> {
 //! let client = quorate::Client::connect(["10.0.0.1:7401", "10.0.0.2:7401", "10.0.0.3:7401"])?;
-//! let lock = client.lock("jobs/backup").await?;
+//! let lock = client.lock("locks/backup").await?;
 //! client.put("backup/status", "running").guarded(&lock).await?;
 //! # Ok(()) }
 //! ```

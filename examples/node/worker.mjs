@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "./client.mjs";
 import { acquire } from "./lock.mjs";
 
-const lock = await acquire(new Client(), "jobs/report", { waitMs: 60_000 });
+const lock = await acquire(new Client(), "locks/report", { waitMs: 60_000 });
 try {
   for (const page of ["1", "2", "3"]) {
     await sleep(1000, null, { signal: lock.signal }); // the work

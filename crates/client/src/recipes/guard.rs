@@ -17,7 +17,7 @@ use crate::api::Api;
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// let lock = store.lock("jobs/backup").await?;
+/// let lock = store.lock("locks/backup").await?;
 /// println!("{:?} has fencing token {}", lock.owner_key(), lock.token());
 /// println!("confirmed by member {}", lock.held().header.member_id);
 /// if lock.is_held() && lock.remaining() > lock.ttl() / 2 {
@@ -52,7 +52,7 @@ impl<A: Api> LockGuard<A> {
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// let lock = store.lock("jobs/backup").await?;
+    /// let lock = store.lock("locks/backup").await?;
     /// // A guard does not borrow the lock, so it can move to another task.
     /// let guard = lock.guard();
     /// store.put("backup/status", "running").guarded(guard).await?;
@@ -100,7 +100,7 @@ impl<A: Api> LockGuard<A> {
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
     /// # async fn back_up() {}
-    /// let lock = store.lock("jobs/backup").await?;
+    /// let lock = store.lock("locks/backup").await?;
     /// match lock.lost().run_until_cancelled(back_up()).await {
     ///     Some(()) => lock.release().await?,
     ///     None => println!("the lock was lost, so the backup was cancelled"),
@@ -120,7 +120,7 @@ impl<A: Api> LockGuard<A> {
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-    /// # let lock = store.lock("jobs/backup").await?;
+    /// # let lock = store.lock("locks/backup").await?;
     /// # use quorate_client as quorate;
     /// use quorate::Error;
     ///

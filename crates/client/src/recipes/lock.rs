@@ -196,7 +196,7 @@ pub async fn release<A: Api>(
 /// # use quorate_client as quorate;
 /// use quorate::{CallOptions, recipes::lock};
 ///
-/// for entry in lock::inspect(store, &"jobs/backup".into(), CallOptions::default()).await?.entries {
+/// for entry in lock::inspect(store, &"locks/backup".into(), CallOptions::default()).await?.entries {
 ///     println!("{:?} {}", entry.kv.value, if entry.holds { "holds the lock" } else { "is waiting" });
 /// }
 /// # Ok(()) }

@@ -8,7 +8,7 @@ use quorate_types::{Error, Guard};
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// let lock = store.lock("jobs/backup").await?;
+/// let lock = store.lock("locks/backup").await?;
 /// lock.lost().cancelled().await;
 /// if let Some(loss) = lock.loss() {
 ///     println!("the lock is lost: {loss}");

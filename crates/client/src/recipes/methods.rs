@@ -20,7 +20,7 @@ pub trait Recipes: Api {
     /// # use quorate_client as quorate;
     /// use quorate::recipes::{LockOptions, Recipes};
     ///
-    /// if let Some(lock) = store.try_lock(LockOptions::new("jobs/backup")).await? {
+    /// if let Some(lock) = store.try_lock(LockOptions::new("locks/backup")).await? {
     ///     store.put("backup/status", "running").guarded(&lock).await?;
     ///     lock.release().await?;
     /// }

@@ -299,7 +299,7 @@ macro_rules! request_methods {
         ///
         /// ```no_run
         /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-        /// let lock = store.lock("jobs/backup").await?;
+        /// let lock = store.lock("locks/backup").await?;
         /// store.put("backup/status", "running").guarded(&lock).await?;
         /// lock.release().await?;
         /// # Ok(()) }
@@ -405,7 +405,7 @@ request_methods!(crate::Client);
 ///
 /// impl<S: Store> Jobs<S> {
 ///     async fn finish(&self) -> Result<(), Error> {
-///         let lock = self.store.lock("jobs").await?;
+///         let lock = self.store.lock("locks/jobs").await?;
 ///         self.store.put("jobs/42", "done").guarded(&lock).await?;
 ///         Ok(())
 ///     }

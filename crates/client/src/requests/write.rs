@@ -16,7 +16,7 @@ use crate::api::KvApi;
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// # use std::time::Duration;
-/// let lock = store.lock("jobs/backup").await?;
+/// let lock = store.lock("locks/backup").await?;
 /// let request = store.put("backup/status", "running").guarded(&lock);
 /// request.timeout(Duration::from_secs(1)).request_id("backup-42").await?;
 /// # Ok(()) }

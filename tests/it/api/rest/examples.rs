@@ -33,5 +33,5 @@ async fn the_node_worker_fails_over() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     run("node examples/node/worker.mjs", &format!("{},{}", silent.local_addr().unwrap(), curl.address));
     assert_eq!(curl.call("GET /v1/kv/report/page").ok()["kvs"][0]["value"], "3");
-    curl.call("POST /v1/locks/jobs/report").ok();
+    curl.call("POST /v1/locks/locks/report").ok();
 }
