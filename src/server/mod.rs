@@ -257,10 +257,10 @@ fn acceptor(config: &Config) -> Result<Option<Arc<Acceptor>>, ServerError> {
 
 /// Logs "started" immediately, and "ready" once the member is ready.
 fn announce(node: &Node, clients: Option<SocketAddr>) -> AbortOnDropHandle<()> {
-    let config = node.config();
-    let peers = config.advertised().peer;
-    let (member, mut ready) = (config.id, node.readiness());
+    let (member, mut ready) = (node.config().id, node.readiness());
+    let peers = node.inner.bound_peer_address().map_or("closed".to_owned(), |address| address.to_string());
     tracing::info!(member, clients = clients.map(tracing::field::display), peers, "started");
+
     AbortOnDropHandle::new(tokio::spawn(async move {
         if ready.wait_for(|ready| *ready).await.is_ok() {
             tracing::info!(member, clients = clients.map(tracing::field::display), peers, "ready");

@@ -140,9 +140,9 @@ pub struct Config {
     pub peer_tls_key: PathBuf,
     /// CA used to verify the certificates of all members.
     pub peer_tls_ca: PathBuf,
-    /// Declares that only the members can reach the peer ports, for example because of a firewall. Without it,
-    /// authentication cannot be enabled while peer traffic goes beyond loopback without TLS. It restricts nothing by
-    /// itself. Default: false.
+    /// Declares that only the members can reach the peer ports, for example because of a firewall. Without it or
+    /// peer TLS, a member that requires logins or client certificates closes its peer port if it is alone, and otherwise
+    /// stops if that port is bound beyond loopback. It restricts nothing by itself. Default: false.
     pub peer_network_trusted: bool,
 
     /// How long a token that this member issues is valid. Clients log in again by themselves. Default: 5 min.

@@ -234,6 +234,7 @@ struct Inner {
     /// Accepts the TLS connections of peers, if they use TLS.
     peer_tls: Option<Arc<Acceptor>>,
     peer_connections: Arc<Connections>,
+    gate: Arc<peer_port::gate::Gate>,
 }
 
 /// A handle that does not keep a stopped member's files open.

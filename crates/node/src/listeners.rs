@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs},
 };
 
 use quorate_common::env::{Env, Listener, Net, Tcp};
@@ -20,6 +20,11 @@ fn is_loopback(address: &str) -> bool {
 /// The address on which this member listens for peers: `listen_peer`, or else the advertised one.
 pub fn peer_listener(config: &Config) -> String {
     if config.listen_peer.is_empty() { config.advertised().peer } else { config.listen_peer.clone() }
+}
+
+/// The addresses to which the peer port could be bound. This may block to look up a name.
+pub fn peer_addresses(config: &Config) -> impl Iterator<Item = SocketAddr> + use<> {
+    peer_listener(config).to_socket_addrs().into_iter().flatten()
 }
 
 /// Whether the member has the addresses of `Config::standalone`, which nobody has chosen.

@@ -8,6 +8,7 @@ mod holes;
 mod logins;
 mod matrix;
 mod model;
+mod peer_gate;
 pub mod peer_ports;
 mod secrets;
 mod shares;

@@ -4,7 +4,10 @@
 
 use std::{path::Path, process::Command};
 
-use quorate::{AuthApi, AuthChange, CallOptions, Client, Config, Node, NodeId, Refusal};
+use quorate::{
+    AuthApi, AuthChange, CallOptions, Client, Config, MemberChange, NewMember, Node, NodeId, Refusal,
+};
+use quorate_commands::exit_code;
 use quorate_lab::torture::cluster::Certificates;
 use serde_json::json;
 
@@ -39,7 +42,7 @@ pub fn run_as_root(program: &Path, cluster: &Cluster, id: NodeId, line: &str) ->
     cli::finish(command)
 }
 
-fn run(cluster: &Cluster, id: NodeId, line: &str) -> Done {
+pub fn run(cluster: &Cluster, id: NodeId, line: &str) -> Done {
     run_as_root(&cli::binary(), cluster, id, line)
 }
 
@@ -50,6 +53,13 @@ pub async fn wait_until_healthy(cluster: &Cluster) {
         if health.code == Some(0) { Ok(()) } else { Err(format!("{health:?}")) }
     })
     .await;
+}
+
+/// Gives a sole member a peer that never starts.
+pub async fn add_absent_learner(node: &Node) {
+    let learner = NewMember { peer_addr: ports::free_addr(), is_replica: true, ..NewMember::default() };
+    node.ready().await.unwrap();
+    node.change_members(MemberChange::Add(learner), false, CallOptions::default()).await.unwrap();
 }
 
 /// Starts three members and adds the user root. The members in `open` have an open peer port and these flags.
@@ -107,7 +117,7 @@ async fn every_open_member_must_declare_the_network_trusted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_hangs_or_is_down_does_not_block_it_and_health_names_its_port_later() {
+async fn a_member_that_hangs_or_is_down_does_not_block_it_and_stops_when_it_learns_of_it() {
     let mut cluster = start(&[3], &[]).await;
 
     cluster.pause(3);
@@ -119,14 +129,22 @@ async fn a_member_that_hangs_or_is_down_does_not_block_it_and_health_names_its_p
     cluster.kill(3);
     run(&cluster, 2, "auth enable").expect(0);
 
-    // The open member starts although authentication is on, and a script can still enable it again.
-    launch_open(&mut cluster, 3, &cli::binary(), &[]);
+    // The open member stops at the entry, and then refuses to start.
+    for code in [exit_code::FAILED, exit_code::USAGE] {
+        launch_open(&mut cluster, 3, &cli::binary(), &[]);
+        assert_eq!(cluster.wait_exit(3), Some(code.into()), "{}", cluster.log(3));
+        assert!(cluster.log(3).contains(&format!("member 3 uses {}", open_addr(&cluster, 3))));
+    }
+
+    // On loopback it runs, but `health` names an address beyond loopback that it dials.
+    let dial = format!("1={}", open_addr(&cluster, 1));
+    cluster.launch(3, &["--peer-dial", &dial]);
     wait_until_healthy(&cluster).await;
     run(&cluster, 3, "auth enable").expect(0);
 
     let health = run(&cluster, 1, "health").expect(0).stdout;
     let start =
-        format!("healthy: 3 of 3 members are ready\nwarning: member 3 uses {}", open_addr(&cluster, 3));
+        format!("healthy: 3 of 3 members are ready\nwarning: member 3 uses {}", open_addr(&cluster, 1));
     assert!(health.starts_with(&start) && health.lines().count() == 2, "{health}");
     let health = run(&cluster, 1, "health -o json").expect(0).json();
     assert!(health["healthy"] == true && health["warnings"][0].is_string(), "{health}");
@@ -143,13 +161,18 @@ async fn an_embedded_member_needs_loopback_certificates_or_trust() {
     let [peer_tls_ca, peer_tls_cert, peer_tls_key] =
         ["ca.pem", "127.0.0.1.pem", "127.0.0.1-key.pem"].map(|name| certs.join(name));
 
-    for (config, expected) in [
-        (open("open"), Some(Refusal::PeerPortOpen)),
-        (local("local"), None),
-        (Config { peer_network_trusted: true, ..open("trusted") }, None),
-        (Config { peer_tls_ca, peer_tls_cert, peer_tls_key, ..open("tls") }, None),
+    for (config, has_peer, expected) in [
+        (open("open"), true, Some(Refusal::PeerPortOpen)),
+        (open("sole"), false, None),
+        (local("local"), true, None),
+        (Config { peer_network_trusted: true, ..open("trusted") }, true, None),
+        (Config { peer_tls_ca, peer_tls_cert, peer_tls_key, ..open("tls") }, true, None),
     ] {
         let node = Node::start(config).await.unwrap();
+        if has_peer {
+            add_absent_learner(&node).await;
+        }
+
         let change = |change| node.change_auth(change, CallOptions::default());
         change(AuthChange::AddUser { user: "root".into(), password: None }).await.unwrap();
         change(AuthChange::GrantRole { user: "root".into(), role: "root".into() }).await.unwrap();

@@ -157,12 +157,12 @@ async fn a_new_client_understands_old_members() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a build of the last release: make upgrade-test"]
-async fn an_open_peer_port_is_explained_to_an_old_client_and_an_old_member_does_not_block() {
+async fn a_member_whose_port_the_last_release_warns_about_starts_only_with_the_remedy() {
     let (old, new) = (last_binary(), cli::binary());
     let mut cluster = Cluster::prepare(Spec::stable_leader()).await;
     launch_open(&mut cluster, 1, &new, &[]);
-    launch_open(&mut cluster, 2, &old, &[]);
-    launch_open(&mut cluster, 3, &old, &[]);
+    launch_open(&mut cluster, 2, &old, &[TRUSTED]);
+    launch_open(&mut cluster, 3, &old, &[TRUSTED]);
     cluster.wait_all_ready().await;
     run_as_root(&old, &cluster, 1, "user add root").expect(0);
 
@@ -172,13 +172,21 @@ async fn an_open_peer_port_is_explained_to_an_old_client_and_an_old_member_does_
         "{refused}"
     );
 
+    // The last release runs without the setting once authentication is on, and only warns.
     cluster.stop(1);
-    launch_open(&mut cluster, 1, &new, &[TRUSTED]);
-    cluster.wait_all_ready().await;
-    run_as_root(&old, &cluster, 1, "auth enable").expect(0);
-
-    // A rollback only has to drop the setting.
-    cluster.stop(1);
+    cluster.leader_other_than(1).await;
+    run_as_root(&old, &cluster, 2, "auth enable").expect(0);
     launch_open(&mut cluster, 1, &old, &[]);
     wait_until_healthy(&cluster).await;
+    assert!(run_as_root(&old, &cluster, 1, "health").expect(0).stdout.contains(&open_addr(&cluster, 1)));
+
+    // A refused member has kept its data for either way out.
+    for (program, flags) in [(&old, &[][..]), (&new, &[TRUSTED])] {
+        cluster.stop(1);
+        launch_open(&mut cluster, 1, &new, &[]);
+        assert_eq!(cluster.wait_exit(1), Some(2), "{}", cluster.log(1));
+
+        launch_open(&mut cluster, 1, program, flags);
+        wait_until_healthy(&cluster).await;
+    }
 }

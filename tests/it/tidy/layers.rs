@@ -10,7 +10,7 @@ pub const NODE: Layers = Layers(&[
     // What the parts share.
     ("", "thread_safe lifecycle listeners start_error call base ticker admission login applied deadlines"),
     ("embedded/", "contention"),
-    ("", "data_dir peer_port handles"),
+    ("", "peer_port data_dir handles"),
     // The parts.
     ("", "leader identity write capacity read leases lock_calls members health divergence"),
     // The whole member.

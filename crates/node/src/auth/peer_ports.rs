@@ -1,14 +1,21 @@
-//! Keeps authentication off while a peer port bypasses it. Without TLS, any process that reaches that port can join the
-//! cluster, and then receives all data.
+//! Keeps authentication off while a peer port would bypass it, because a member with such a port would have to stop
+//! (`peer_port/protection`).
 //!
 //! The check precedes the log, because it depends on settings that differ between members.
 
+use std::net::SocketAddr;
+
 use futures::future::join_all;
 use quorate_raft::wire::IdentifyRequest;
-use quorate_types::{Error, NodeId, Refusal};
+use quorate_types::{Error, NodeId};
 use tokio::time::timeout;
 
-use crate::{Node, call::Call, listeners};
+use crate::{
+    Node,
+    call::Call,
+    listeners,
+    peer_port::protection::{self, refusal},
+};
 
 impl Node {
     /// Returns the peer address that bypasses the login or the certificate which this member requires of clients.
@@ -19,7 +26,7 @@ impl Node {
 
     /// Whether this member accepts only clients with a certificate.
     pub fn requires_certificate(&self) -> bool {
-        !self.config().tls_client_ca.as_os_str().is_empty()
+        protection::requires_certificate(self.config())
     }
 
     /// Fails if authentication is off, and this member or another that answers has an open peer port.
@@ -29,18 +36,27 @@ impl Node {
             return Ok(());
         }
         if let Some(address) = self.open_peer_port() {
-            return Err(refusal(self.config().id, &address));
+            return Err(refusal(self.config().id, address));
         }
 
         // The membership does not show where the others listen, or whether they trust their network.
         let mut others = self.inner.leadership.peer_addrs();
         others.remove(&self.config().id);
         let answers = join_all(others.iter().map(|(id, addr)| self.ask_for_open_port(*id, addr, call))).await;
-        let open = others.keys().zip(answers).find_map(|(id, address)| Some(refusal(*id, &address?)));
+        let open = others.keys().zip(answers).find_map(|(id, address)| Some(refusal(*id, address?)));
         open.map_or(Ok(()), Err)
     }
 
+    /// The address to which the peer port is bound, or `None` while it is closed.
+    pub fn bound_peer_address(&self) -> Option<SocketAddr> {
+        self.inner.gate.bound_address()
+    }
+
     fn open_peer_port(&self) -> Option<String> {
+        // A sole member closes its port as soon as clients need credentials.
+        if self.inner.gate.is_sole() {
+            return None;
+        }
         listeners::open_peer_port(self.config(), self.inner.leadership.peer_addrs().into_values())
     }
 
@@ -53,12 +69,4 @@ impl Node {
         let reply = timeout(limit, peer.identify(IdentifyRequest::default())).await.ok()?.ok()?;
         Some(reply.open_peer_port).filter(|address| !address.is_empty())
     }
-}
-
-fn refusal(member: NodeId, address: &str) -> Error {
-    Refusal::PeerPortOpen.because(format_args!(
-        "member {member} uses {address} for peers without TLS, so anyone who reaches that port can read and write all \
-         keys. Restart all members with peer_tls_cert, peer_tls_key and peer_tls_ca, or with peer_network_trusted if \
-         only members can reach the peer ports"
-    ))
 }

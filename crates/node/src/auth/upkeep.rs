@@ -12,9 +12,10 @@ use crate::{Inner, Node};
 /// How often the leader checks whether the signing key must be replaced.
 const KEY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Makes idle watches check their permission after each change.
+/// Makes idle watches check their permission after each change, and the peer port its protection.
 pub async fn follow_changes(node: Arc<Inner>, changed: Arc<Notify>) -> ! {
     loop {
+        node.gate.note_auth_change();
         if node.state.is_auth_enabled() {
             node.watches.wake_all();
         }

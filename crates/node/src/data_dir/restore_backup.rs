@@ -44,6 +44,7 @@ use super::{
     settings::founding_members,
     stores::{Disks, Stores},
 };
+use crate::peer_port::protection;
 
 /// The minimum gap between the backup's newest revision or log index and the new cluster's first one. It
 /// keeps the old and new numbers from overlapping even if the clock is wrong.
@@ -113,6 +114,8 @@ impl PreparedRestore {
 
         let mut file = BackupReader::open(source)?.rewindable(&config.data_dir)?;
         let backup = inspect(&mut file, source)?;
+        protection::check_new_member(&config, backup.requires_login).map_err(RestoreError::PeerPortOpen)?;
+
         file.rewind()?;
         Ok(PreparedRestore { config, file, backup })
     }

@@ -26,6 +26,8 @@ pub enum RestoreError {
          empty data directory. It will receive the data"
     )]
     NotFounder { id: NodeId, founder: NodeId },
+    #[error("the restored member could not start: {0}")]
+    PeerPortOpen(String),
 
     #[error(transparent)]
     Unreadable(#[from] StorageError),

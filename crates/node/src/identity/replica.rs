@@ -33,7 +33,7 @@ use crate::{
         identity::{DataDir, Identity},
     },
     lifecycle::Lifecycle,
-    peer_port::PeerPort,
+    peer_port::{PeerPort, no_connections},
     start_error::StartError,
 };
 
@@ -72,8 +72,16 @@ pub async fn find_place<Handler: LeaderHandler>(
     let (process, left) = (env.random().max(1), dir.left_cluster()?);
     let founding = as_founding_member(config).unwrap_or_else(|| as_member(config, NodeId::MAX));
     let empty = Arc::new(EmptyReplica::new(founding.clone(), dir.clone(), process, left));
-    let port = PeerPort { config: &founding, env, tls, lifecycle };
-    port.open::<Handler>(empty.clone(), Arc::default(), Arc::default()).await?;
+    let port = PeerPort {
+        id: founding.id,
+        env: env.clone(),
+        tls,
+        lifecycle: lifecycle.clone(),
+        connections: no_connections(),
+        bootstrap: empty.clone(),
+        cluster_id: Arc::default(),
+    };
+    port.open::<Handler>(&founding, Arc::default()).await?;
     let entrance = wait_for_cluster(config, dir, env, process, left, activity).await;
     empty.close();
     match entrance? {

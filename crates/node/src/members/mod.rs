@@ -58,6 +58,7 @@ use crate::{
     },
     leader::{Leader, LeaderTracker, transfer::lagging_error},
     lifecycle::Tasks,
+    peer_port::gate::Gate,
     read::Reads,
     write,
 };
@@ -109,6 +110,7 @@ pub struct MembershipChanges {
     peer_clients: Arc<PeerClients>,
     identity_monitor: Arc<IdentityMonitor>,
     calls: Arc<Calls>,
+    gate: Arc<Gate>,
     /// The random number of this process.
     process: u64,
     audit_log: Option<Arc<AuditLog>>,
@@ -116,6 +118,7 @@ pub struct MembershipChanges {
 
 impl MembershipChanges {
     /// Builds the part, and adds its tasks.
+    #[expect(clippy::too_many_arguments, reason = "each part names the parts that it uses")]
     pub fn new(
         handles: &Handles,
         raft: &Raft<Applier>,
@@ -123,6 +126,7 @@ impl MembershipChanges {
         reads: &Arc<Reads>,
         identity_monitor: &Arc<IdentityMonitor>,
         calls: Arc<Calls>,
+        gate: &Arc<Gate>,
         tasks: &mut Tasks,
     ) -> Arc<MembershipChanges> {
         let changes = Arc::new(MembershipChanges {
@@ -138,6 +142,7 @@ impl MembershipChanges {
             peer_clients: handles.peer_clients.clone(),
             identity_monitor: identity_monitor.clone(),
             calls,
+            gate: gate.clone(),
             process: handles.process,
             audit_log: handles.audit_log.clone(),
         });
@@ -182,6 +187,9 @@ impl MembershipChanges {
         if plan.change.is_some() {
             self.check_demotion_lasts(change)?;
             self.check_space(purpose(change))?;
+        }
+        if let MemberChange::Add(_) = change {
+            self.gate.check_growth()?;
         }
         if *change == MemberChange::Upgrade {
             self.check_all_read_newest_format().await?;

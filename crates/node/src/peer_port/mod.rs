@@ -1,15 +1,20 @@
 //! Opens the port on which the other members call this one.
 
+pub mod gate;
 pub mod private;
+pub mod protection;
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+};
 
-use futures::FutureExt;
 use quorate_common::env::{Env, Incoming};
 use quorate_config::{Config, explain_listening};
 use quorate_raft::service::{self, BootstrapHandler, LeaderHandler, PeerContext, PeerService, Refusals};
 use quorate_transport::{Acceptor, Connections};
-use quorate_types::ClusterId;
+use quorate_types::{ClusterId, NodeId};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     lifecycle::Lifecycle,
@@ -17,47 +22,68 @@ use crate::{
     start_error::{IoOrigin, StartCause, StartError},
 };
 
-/// A peer port that is not open yet.
-pub struct PeerPort<'a> {
-    pub config: &'a Config,
-    pub env: &'a Env,
+/// What answers the calls of peers. It can serve several listeners, which share its limits.
+pub struct PeerPort<Bootstrap> {
+    pub id: NodeId,
+    pub env: Env,
     pub tls: Option<Arc<Acceptor>>,
-    pub lifecycle: &'a Lifecycle,
+    pub lifecycle: Lifecycle,
+    pub connections: Arc<Connections>,
+    pub bootstrap: Arc<Bootstrap>,
+    pub cluster_id: Arc<OnceLock<ClusterId>>,
 }
 
-impl PeerPort<'_> {
-    /// Serves the port until the lifecycle stops. Only `bootstrap` answers until `context` is set.
+/// The address of the port, and the means to close it.
+pub struct OpenPort {
+    pub address: SocketAddr,
+    /// `None` for a private member, which has not opened its port.
+    pub closer: Option<CancellationToken>,
+}
+
+/// Returns the connections of a new port.
+pub fn no_connections() -> Arc<Connections> {
+    Connections::new(&service::LIMITS)
+}
+
+impl<Bootstrap: BootstrapHandler> PeerPort<Bootstrap> {
+    /// Listens on the configured address, and serves it.
     pub async fn open<Handler: LeaderHandler>(
-        self,
-        bootstrap: Arc<impl BootstrapHandler>,
-        cluster_id: Arc<OnceLock<ClusterId>>,
+        &self,
+        config: &Config,
         context: Arc<OnceLock<PeerContext<Handler>>>,
-    ) -> Result<Arc<Connections>, StartError> {
-        let PeerPort { config, env, .. } = self;
-        let listening = listeners::listen_for_peers(config, env).await.map_err(|error| {
+    ) -> Result<OpenPort, StartError> {
+        let listener = listeners::listen_for_peers(config, &self.env).await.map_err(|error| {
             let addr = listeners::peer_listener(config);
             let why = explain_listening(error, "listen_peer");
             StartCause::Address
                 .because(format!("cannot listen for peers on {addr}: {why}"))
                 .with_origin(IoOrigin(why))
         })?;
-        Ok(self.serve(listening.incoming, bootstrap, cluster_id, context))
+        Ok(OpenPort { address: listener.addr, closer: Some(self.serve(listener.incoming, context)) })
     }
 
-    /// Like [`PeerPort::open`], for connections that the caller accepts.
+    /// Serves connections until the lifecycle stops, or until the returned token closes them at once. Only `bootstrap`
+    /// answers until `context` is set.
     pub fn serve<Handler: LeaderHandler>(
-        self,
+        &self,
         incoming: Incoming,
-        bootstrap: Arc<impl BootstrapHandler>,
-        cluster_id: Arc<OnceLock<ClusterId>>,
         context: Arc<OnceLock<PeerContext<Handler>>>,
-    ) -> Arc<Connections> {
-        let PeerPort { config, env, tls, lifecycle } = self;
-        let (me, env, refusals, stop) = (config.id, env.clone(), Refusals::default(), lifecycle.stopping());
-        let service = PeerService { me, cluster_id, env, bootstrap, context, refusals, tls, stop };
-        let connections = Connections::new(&service::LIMITS);
-        let serving = service.serve(connections.clone(), incoming);
-        lifecycle.spawn_last("peer listener", serving.map(|()| Some("it stopped".to_owned())));
-        connections
+    ) -> CancellationToken {
+        let service = PeerService {
+            me: self.id,
+            cluster_id: self.cluster_id.clone(),
+            env: self.env.clone(),
+            bootstrap: self.bootstrap.clone(),
+            context,
+            refusals: Refusals::default(),
+            tls: self.tls.clone(),
+            stop: self.lifecycle.stopping(),
+        };
+        let closer = CancellationToken::new();
+
+        let serving =
+            closer.clone().run_until_cancelled_owned(service.serve(self.connections.clone(), incoming));
+        self.lifecycle.spawn_last("peer listener", async { serving.await.map(|()| "it stopped".to_owned()) });
+        closer
     }
 }

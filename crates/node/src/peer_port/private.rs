@@ -16,21 +16,19 @@ use futures::{
     future::{BoxFuture, ready},
     stream,
 };
-use openraft::async_runtime::WatchReceiver;
 use quorate_common::env::{BoxIo, Env, Incoming, Listener, Net, is_simulated};
 use quorate_config::Config;
-use quorate_raft::{state_machine::Applier, types::Raft};
 use quorate_telemetry::{debug, warn};
 use rustix::process::geteuid;
 use tokio::{
     net::{UnixListener, UnixStream},
-    sync::Notify,
     time::sleep,
 };
 
+use super::OpenPort;
 use crate::listeners::{ANY_PORT, has_default_addresses, peer_listener};
 
-/// The pause after a failure to listen or to accept.
+/// The pause after a failure to accept.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Who can call a member that is alone in its cluster.
@@ -58,44 +56,19 @@ impl PeerAccess {
     }
 }
 
-/// Returns the connections of this user, and also those of the peer port once `has_peers` is notified.
-pub fn incoming(config: &Config, env: &Env, has_peers: Arc<Notify>) -> Incoming {
-    let address = peer_listener(config);
-    let own_user = listen_for_own_user(&address).unwrap_or_else(|error| {
+/// Returns the connections of this user.
+pub fn incoming(config: &Config) -> Incoming {
+    let own_user = listen_for_own_user(&peer_listener(config));
+    own_user.unwrap_or_else(|error| {
         debug!(%error, "no member can join this one before it is added");
-        stream::empty().boxed()
-    });
-
-    let net = env.net();
-    let port = stream::once(async move {
-        has_peers.notified().await;
-        listen_when_free(net, address).await
-    });
-    stream::select(own_user, port.flatten()).boxed()
+        stream::pending().boxed()
+    })
 }
 
-/// Notifies `has_peers` once the log lists a second member.
-pub async fn watch_for_peers(raft: Raft<Applier>, has_peers: Arc<Notify>) {
-    let mut metrics = raft.server_metrics();
-    while metrics.borrow_watched().membership_config.membership().nodes().count() <= 1 {
-        if metrics.changed().await.is_err() {
-            return;
-        }
-    }
-    has_peers.notify_one();
-}
-
-async fn listen_when_free(net: Arc<dyn Net>, address: String) -> Incoming {
-    let warning = Once::new();
-    loop {
-        match net.listen(address.clone()).await {
-            Ok(listener) => return listener.incoming,
-            Err(error) => warning.call_once(|| {
-                warn!(address, %error, "the other members cannot reach this one: free the port, or set advertise_peer");
-            }),
-        }
-        sleep(RETRY_INTERVAL).await;
-    }
+/// Returns the port of a private member, which is still closed.
+pub fn closed_port(config: &Config) -> OpenPort {
+    let address = peer_listener(config).parse().expect("a private member listens on an IP address");
+    OpenPort { address, closer: None }
 }
 
 fn socket_of(address: &str) -> io::Result<SocketAddr> {

@@ -35,17 +35,14 @@ use quorate_telemetry::{
     trace::{self, TracedMember, Tracer},
     warn,
 };
-use quorate_transport::{Acceptor, Connections};
+use quorate_transport::Acceptor;
 use quorate_types::{ClusterId, Error, NodeId, mutant::Mutant};
-use tokio::{
-    sync::Notify,
-    time::{Instant, timeout},
-};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::{first_release::refuse_first_release_peers, progress::Progress};
 use crate::{
-    Node,
+    Inner, Node,
     base::Base,
     data_dir::{
         crash_recovery::{RecoveredState, recover},
@@ -62,8 +59,9 @@ use crate::{
     lifecycle::{Failure, Lifecycle},
     listeners,
     peer_port::{
-        PeerPort,
+        OpenPort, PeerPort, no_connections,
         private::{self, PeerAccess},
+        protection::{self, Verdict},
     },
     peers::{self, NodeHandler},
     start_error::{IoOrigin, StartCause, StartError},
@@ -150,6 +148,8 @@ struct Opened {
 impl Opened {
     /// Starts the member. After a failure, none of its tasks is left.
     async fn start(&self, config: &Config) -> Result<Node, StartError> {
+        self.check_before_joining(config).await?;
+
         let search = self.new_lifecycle();
         let placed = self.link.abandoned.run_until_cancelled(self.find_place(config, &search)).await;
         search.stop();
@@ -163,6 +163,22 @@ impl Opened {
             lifecycle.stopped().await;
         }
         started
+    }
+
+    /// Refuses a new member whose settings show that it could not run, before a cluster comes to count on it.
+    async fn check_before_joining(&self, config: &Config) -> Result<(), StartError> {
+        if !protection::requires_certificate(config) || protection::is_protected(config) {
+            return Ok(());
+        }
+        if self.dir.stored_identity()?.is_some_and(|own| own.initialized && !own.removed) {
+            return Ok(());
+        }
+
+        let config = config.clone();
+        let checked = blocking(move || protection::check_new_member(&config, false)).await;
+        let checked =
+            checked.map_err(|panic| StartCause::Other.because(format!("a lookup failed: {panic}")))?;
+        checked.map_err(|why| blame_setting(why).into())
     }
 
     /// Returns a lifecycle for the tasks that use the data directory from now on.
@@ -186,14 +202,21 @@ impl Opened {
         let identity = Arc::new(IdentityFile::open(&config, self.dir.clone())?);
         let own_identity = Arc::new(OwnIdentity::open(&config, identity.clone(), lifecycle.clone())?);
         let context = Arc::new(OnceLock::new());
-        let port = PeerPort { config: &config, env: &self.env, tls: self.tls.clone(), lifecycle };
-        let has_peers = (self.access == PeerAccess::Private).then(Arc::<Notify>::default);
-        let peer_connections = match has_peers.clone() {
-            Some(has_peers) => {
-                let incoming = private::incoming(&config, &self.env, has_peers);
-                port.serve(incoming, own_identity.clone(), identity.cluster_id(), context.clone())
-            }
-            None => port.open(own_identity.clone(), identity.cluster_id(), context.clone()).await?,
+        let port = PeerPort {
+            id: config.id,
+            env: self.env.clone(),
+            tls: self.tls.clone(),
+            lifecycle: lifecycle.clone(),
+            connections: no_connections(),
+            bootstrap: own_identity.clone(),
+            cluster_id: identity.cluster_id(),
+        };
+        let is_private = self.access == PeerAccess::Private;
+        let opened = if is_private {
+            port.serve(private::incoming(&config), context.clone());
+            private::closed_port(&config)
+        } else {
+            port.open(&config, context.clone()).await?
         };
         if !is_simulated() {
             lifecycle.spawn_finite("listen addresses", listeners::warn_if_unreachable(config.clone()));
@@ -206,12 +229,11 @@ impl Opened {
             identity,
             own_identity,
             audit_log,
-            peer_tls: self.tls.clone(),
-            peer_connections,
-            has_peers,
+            port: Arc::new(port),
+            is_private,
             lifecycle: lifecycle.clone(),
         };
-        starting.start_raft(&context, &self.link).await
+        starting.start_raft(opened, &context, &self.link).await
     }
 }
 
@@ -224,16 +246,15 @@ struct Starting {
     identity: Arc<IdentityFile>,
     own_identity: Arc<OwnIdentity>,
     audit_log: Option<Arc<AuditLog>>,
-    peer_tls: Option<Arc<Acceptor>>,
-    peer_connections: Arc<Connections>,
-    /// Opens the peer port of a private member. `None` if the port is open.
-    has_peers: Option<Arc<Notify>>,
+    port: Arc<PeerPort<OwnIdentity>>,
+    is_private: bool,
     lifecycle: Lifecycle,
 }
 
 impl Starting {
     async fn start_raft(
         self,
+        opened: OpenPort,
         context: &OnceLock<PeerContext<NodeHandler>>,
         link: &StartLink,
     ) -> Result<Node, StartError> {
@@ -259,19 +280,30 @@ impl Starting {
         progress.set_step("applying the log");
         let raft = Box::pin(self.run_raft(has_voted, handles.network(), handles.log.clone(), applier));
         let raft = progress.logged(raft).await?;
-        if let Some(has_peers) = self.has_peers.clone() {
-            self.lifecycle.spawn_finite("first peer", private::watch_for_peers(raft.clone(), has_peers));
-        }
 
         let vote_guard = self.vote_guard(has_voted, promise, &raft).await?;
-        let (inner, tasks) = parts::assemble(self, &handles, &raft, vote_guard);
-        if let Err(refusal) = inner.identity_monitor.check_at_start().await {
+        let (port, is_private) = (self.port.clone(), self.is_private);
+        let (inner, tasks) = parts::assemble(self, &handles, &raft, opened, vote_guard);
+        if let Err(refusal) = check_at_start(&inner).await {
             // The refusal matters more than a failure to stop cleanly.
             let _ = raft.shutdown().await;
             return Err(refusal);
         }
 
-        context.get_or_init(|| peers::context(&handles, &inner, vote_guard));
+        // The connections of a port that must close never get to Raft or the data. A private member's come from its own user.
+        let new_context = || peers::context(&handles, &inner, vote_guard);
+        if inner.gate.verdict() == Verdict::Open || is_private {
+            context.get_or_init(new_context);
+        } else {
+            inner.gate.close();
+        }
+        if !protection::is_protected(&inner.base.config) || is_private {
+            let (gate, context) = (inner.gate.clone(), Arc::new(OnceLock::from(new_context())));
+            inner.base.lifecycle.spawn_finite("peer port", async move {
+                gate.follow(is_private, |incoming| port.serve(incoming, context.clone())).await;
+            });
+        }
+
         if let Some(members) = first_members {
             initialize(&inner.identity, &raft, members).await?;
         }
@@ -305,18 +337,21 @@ impl Starting {
     async fn listen_for_former_cluster(&self, founding: &Lifecycle) {
         let address = listeners::peer_listener(&self.config);
         let (_, has_started) = self.identity.cluster();
-        if self.has_peers.is_none() || has_started || address == listeners::ANY_PORT {
+        if !self.is_private || has_started || address == listeners::ANY_PORT {
             return;
         }
 
         if let Ok(listener) = self.env.net().listen(address).await {
-            let port = PeerPort { config: &self.config, env: &self.env, tls: None, lifecycle: founding };
-            port.serve::<NodeHandler>(
-                listener.incoming,
-                self.own_identity.clone(),
-                self.identity.cluster_id(),
-                Arc::default(),
-            );
+            let port = PeerPort {
+                id: self.config.id,
+                env: self.env.clone(),
+                tls: None,
+                lifecycle: founding.clone(),
+                connections: no_connections(),
+                bootstrap: self.own_identity.clone(),
+                cluster_id: self.identity.cluster_id(),
+            };
+            port.serve::<NodeHandler>(listener.incoming, Arc::default());
         }
     }
 
@@ -448,6 +483,14 @@ impl Starting {
         }
         recovered.map_err(|error| error.explain(self.dir.path()))
     }
+}
+
+/// Fails if the member must not run, although its data is intact.
+async fn check_at_start(inner: &Inner) -> Result<(), StartError> {
+    if inner.gate.verdict() == Verdict::Exposed {
+        return Err(blame_setting(inner.gate.explain()).into());
+    }
+    inner.identity_monitor.check_at_start().await
 }
 
 /// Initializes Raft on the founder of a new cluster. Its first Raft messages initialize the other members.

@@ -24,6 +24,7 @@ use crate::{
     lifecycle::Tasks,
     lock_calls::LockCalls,
     members::MembershipChanges,
+    peer_port::{OpenPort, gate::Gate},
     read::Reads,
     write::Writes,
 };
@@ -33,14 +34,16 @@ pub fn assemble(
     starting: Starting,
     handles: &Handles,
     raft: &Raft<Applier>,
+    opened: OpenPort,
     vote_guard: Duration,
 ) -> (Arc<Inner>, Tasks) {
-    let Starting { config, env, own_identity, peer_tls, peer_connections, lifecycle, has_peers, .. } =
-        starting;
+    let Starting { config, env, own_identity, port, lifecycle, is_private, .. } = starting;
     let calls = Arc::new(Calls::new(&config, &env).with_members(handles.peer_clients.clone()));
     let holders = Arc::new(Holders::new(lifecycle.end().clone()));
     let mut tasks = Tasks::default();
 
+    let Handles { base, state, applied, .. } = handles;
+    let gate = Arc::new(Gate::new(base.clone(), raft.clone(), state.clone(), applied.clone(), opened));
     let leadership = LeaderTracker::new(handles, raft, vote_guard, &mut tasks);
     let identity_monitor = IdentityMonitor::new(
         handles,
@@ -54,10 +57,18 @@ pub fn assemble(
     let writes = Writes::new(handles, raft, &leadership, &mut tasks);
     let capacity = Capacity::new(handles, raft, &leadership, &writes, &mut tasks);
     let reads = Reads::new(handles, raft, &leadership, &writes, &mut tasks);
-    let leases = Leases::new(handles, &leadership, &reads, &writes, has_peers.is_some(), &mut tasks);
+    let leases = Leases::new(handles, &leadership, &reads, &writes, is_private, &mut tasks);
     let lock_calls = LockCalls::new(handles, &leadership, &writes, &mut tasks);
-    let changes =
-        MembershipChanges::new(handles, raft, &leadership, &reads, &identity_monitor, calls, &mut tasks);
+    let changes = MembershipChanges::new(
+        handles,
+        raft,
+        &leadership,
+        &reads,
+        &identity_monitor,
+        calls,
+        &gate,
+        &mut tasks,
+    );
     let monitor = Monitor::new(handles, &leadership, &mut tasks);
     let comparison = Comparison::new(handles, &leadership, &mut tasks);
     let program = ProgramState::new(handles, holders, &leadership, &reads, &mut tasks);
@@ -94,8 +105,9 @@ pub fn assemble(
         logins: Default::default(),
         tokens: Default::default(),
         backups: Default::default(),
-        peer_tls,
-        peer_connections,
+        peer_tls: port.tls.clone(),
+        peer_connections: port.connections.clone(),
+        gate,
     });
     add_own_clients(&inner, handles, &mut tasks);
     let member = Arc::downgrade(&inner);

@@ -170,8 +170,8 @@ struct TlsFlags {
     /// CA that must have signed the certificates of all members
     #[arg(long, env = "QUORATE_PEER_TLS_CA", value_name = "FILE")]
     peer_tls_ca: Option<PathBuf>,
-    /// Declare that only members can reach the peer ports, so that authentication can be enabled without
-    /// --peer-tls-cert [default: false]
+    /// Declare that only members can reach the peer ports, so that a cluster can require logins or client
+    /// certificates without --peer-tls-cert [default: false]
     #[arg(long, env = "QUORATE_PEER_NETWORK_TRUSTED", value_parser = BoolishValueParser::new())]
     #[arg(value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(hide_possible_values = true)]

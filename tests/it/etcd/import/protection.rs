@@ -11,7 +11,10 @@ use tempfile::TempDir;
 
 use self::Requires::{Both, Certificate, Login, Nothing};
 use super::Import;
-use crate::support::{cli, embedded, ports};
+use crate::{
+    auth::peer_ports::add_absent_learner,
+    support::{cli, embedded, ports},
+};
 
 /// What a store requires of its clients. Every store has TLS, and every import has all credentials for both stores.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -172,15 +175,19 @@ async fn an_open_peer_port_of_the_target_is_no_protection() {
     let authority = Authority::create();
     let from = authority.start_source(Certificate).await;
 
-    for peer_network_trusted in [false, true] {
+    // A sole member closes its port.
+    for (has_peer, peer_network_trusted) in [(true, false), (true, true), (false, false)] {
         let (dir, endpoint) = (tempfile::tempdir().unwrap(), ports::free_addr());
         let mut config = Config { peer_network_trusted, ..with_open_peer_port(dir.path(), &endpoint) };
         authority.configure(&mut config, true);
         let target = Node::start(config).await.unwrap();
         let server = target.serve().await.unwrap();
+        if has_peer {
+            add_absent_learner(&target).await;
+        }
 
         let import = authority.import(&from, &endpoint);
-        if peer_network_trusted {
+        if peer_network_trusted || !has_peer {
             is_copied(import, &target).await;
         } else {
             is_refused(import, &target, "for peers without TLS").await;
@@ -189,8 +196,14 @@ async fn an_open_peer_port_of_the_target_is_no_protection() {
     }
 }
 
+/// Returns the settings of a member that listens on loopback, but dials its peer beyond it.
 fn with_open_peer_port(dir: &Path, endpoint: &str) -> Config {
-    Config { listen_peer: "0.0.0.0:0".into(), advertise_client: endpoint.into(), ..Config::standalone(dir) }
+    Config {
+        listen_peer: "127.0.0.1:0".into(),
+        peer_dial: [(2, ports::free_addr().replace("127.0.0.1", "0.0.0.0"))].into(),
+        advertise_client: endpoint.into(),
+        ..Config::standalone(dir)
+    }
 }
 
 #[test_tag::tag(slow)]

@@ -27,6 +27,8 @@ pub struct VerifiedBackup {
     pub summary: BackupSummary,
     /// The recorded times of the revisions that can be restored.
     pub times: RevisionTimes,
+    /// Whether authentication is on.
+    pub requires_login: bool,
 }
 
 /// A summary of a backup. Its field names are part of the CLI output.
@@ -121,6 +123,7 @@ pub fn inspect(mut source: impl Read) -> Result<VerifiedBackup, SnapshotError> {
     }
     let leases = reader.leases.after(0).count() as u64;
     let times = reader.times.since(reader.header.compact_revision);
+    let requires_login = reader.leases.auth.is_enabled();
     let snapshot = reader.summary();
     let summary = BackupSummary {
         cluster_id,
@@ -132,7 +135,7 @@ pub fn inspect(mut source: impl Read) -> Result<VerifiedBackup, SnapshotError> {
         leases,
         bytes: HEAD_BYTES as u64 + snapshot.bytes,
     };
-    Ok(VerifiedBackup { summary, times })
+    Ok(VerifiedBackup { summary, times, requires_login })
 }
 
 #[cfg(test)]
@@ -211,7 +214,7 @@ mod tests {
             leases: 1,
             bytes: backup.len() as u64,
         };
-        let VerifiedBackup { summary, times } = inspect(&backup[..]).unwrap();
+        let VerifiedBackup { summary, times, .. } = inspect(&backup[..]).unwrap();
         assert_eq!(summary, expected);
         assert_eq!(times.at(10_000).unwrap().revision, 4);
     }
