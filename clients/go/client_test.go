@@ -2,7 +2,6 @@ package quorate
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -216,18 +215,12 @@ func TestTLSAndLogins(t *testing.T) {
 		return errorOf(withToken.Put(ctx, "orders/1", "")) == nil
 	})
 
-	// A connection that is opened after the files were replaced uses their new content.
-	files := *client.config.tlsFiles
-	renewed := client.config
-	renewed.TLS, renewed.tlsFiles = &tls.Config{}, &files
-	must(connectWith(t, renewed).Get(ctx, "orders/1"))
-
 	wrong := client.config
 	wrong.Password, wrong.PasswordFile = "guess", ""
 	hasReason(t, errorOf(connectWith(t, wrong).Get(ctx, "orders/1")), "login_failed")
 
 	untrusting := client.config
-	untrusting.TLS, untrusting.tlsFiles = client.config.TLS.Clone(), nil
+	untrusting.TLS = client.config.TLS.Clone()
 	untrusting.TLS.ServerName = "other"
 	doubter := connectWith(t, untrusting)
 	eventually(t, "the error names the certificate", func() bool {

@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 )
 
 // Config says how to reach a cluster.
@@ -37,7 +39,8 @@ type Config struct {
 	// the cluster rejects its secret, so it keeps its locks when the secret is replaced.
 	PasswordFile, TokenFile string
 
-	// Logger gets a warning while calls wait for an unavailable cluster. The default is [slog.Default].
+	// Logger gets warnings, for example while calls wait for an unavailable cluster, or when a registration has lost its
+	// key. The default is [slog.Default].
 	Logger *slog.Logger
 
 	// DialOptions are added to those of each gRPC connection, for example for OpenTelemetry:
@@ -47,8 +50,8 @@ type Config struct {
 	// With any option, the client stops batching small calls, so that each attempt is a gRPC call with the caller's
 	// context. That costs more CPU time. Renewals, watches and health checks are shared, and belong to no caller.
 	//
-	// The client's own transport credentials, dialer, keep-alive and windows take precedence. Do not add retries,
-	// because they would hide from the client that a write may have been applied.
+	// [New] fails if they include transport credentials: set TLS instead. The client's own dialer, keep-alive and windows
+	// take precedence. Do not add retries, because they would hide from the client that a write may have been applied.
 	DialOptions []grpc.DialOption
 
 	// tlsFiles are the files from which ConfigFromEnv has read TLS.
@@ -68,6 +71,35 @@ func (c Config) check() error {
 		return errors.New("quorate: give either a user name or a token")
 	case !utf8.ValidString(c.Username) || !utf8.ValidString(c.Password):
 		return errors.New("quorate: the user name and the password must be UTF-8")
+	case hasTransportCredentials(c.DialOptions):
+		return errors.New("quorate: Config.DialOptions has transport credentials, which the client cannot use: " +
+			"remove them, and set Config.TLS for TLS")
 	}
 	return nil
+}
+
+// hasTransportCredentials finds out whether options displace earlier credentials, since a dial option cannot be inspected.
+// It opens no connection. Any other fault of the options is reported when the client creates its own channels.
+func hasTransportCredentials(options []grpc.DialOption) bool {
+	if len(options) == 0 {
+		return false
+	}
+
+	probe := &credentialsProbe{TransportCredentials: insecure.NewCredentials()}
+	options = append([]grpc.DialOption{grpc.WithTransportCredentials(probe)}, options...)
+	if conn, err := grpc.NewClient("passthrough:///unused", options...); err == nil {
+		conn.Close()
+	}
+	return !probe.isChosen
+}
+
+// A credentialsProbe notices when gRPC validates it, which gRPC does only for the credentials that it will use.
+type credentialsProbe struct {
+	credentials.TransportCredentials
+	isChosen bool
+}
+
+func (p *credentialsProbe) Info() credentials.ProtocolInfo {
+	p.isChosen = true
+	return p.TransportCredentials.Info()
 }

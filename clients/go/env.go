@@ -32,8 +32,10 @@ func NewFromEnv() (*Client, error) {
 	return New(config)
 }
 
-// ConfigFromEnv returns the configuration that [NewFromEnv] uses, so that you can add a logger or dial options before
-// you call [New].
+// ConfigFromEnv returns the configuration that [NewFromEnv] uses, so that you can change it before you call [New].
+//
+// Your changes to [Config.TLS] apply to every connection. The CAs and the certificate in it keep following their files,
+// also beside any that you add. If you replace RootCAs, Certificates or all of TLS, the client uses your values instead.
 func ConfigFromEnv() (Config, error) {
 	return configFrom(os.Getenv)
 }
@@ -51,12 +53,12 @@ func configFrom(getenv func(string) string) (config Config, err error) {
 		}
 	}
 
-	files := tlsFiles{getenv("QUORATE_CLIENT_TLS_CA"), getenv("QUORATE_CLIENT_TLS_CERT"), getenv("QUORATE_CLIENT_TLS_KEY")}
+	files := tlsFiles{ca: getenv("QUORATE_CLIENT_TLS_CA"), cert: getenv("QUORATE_CLIENT_TLS_CERT"), key: getenv("QUORATE_CLIENT_TLS_KEY")}
 	if files != (tlsFiles{}) {
 		if files.ca == "" {
 			return Config{}, errors.New("quorate: a client certificate needs QUORATE_CLIENT_TLS_CA")
 		}
-		if config.TLS, err = files.read(); err != nil {
+		if config.TLS, err = files.load(); err != nil {
 			return Config{}, fmt.Errorf("quorate: %w", err)
 		}
 		config.tlsFiles = &files

@@ -5,93 +5,44 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
-	"fmt"
+	"errors"
 	"net"
-	"os"
-	"strings"
+	"reflect"
+	"slices"
 	"sync/atomic"
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// tlsFiles names the files of the trusted CAs, and of the client's certificate and key if it has any.
-type tlsFiles struct {
-	ca, cert, key string
-}
-
-func (f tlsFiles) read() (*tls.Config, error) {
-	ca, err := readPEM(f.ca, "CERTIFICATE")
-	if err != nil {
-		return nil, fmt.Errorf("QUORATE_CLIENT_TLS_CA: %w", err)
-	}
-	config := &tls.Config{RootCAs: x509.NewCertPool()}
-	if !config.RootCAs.AppendCertsFromPEM(ca) {
-		return nil, fmt.Errorf("QUORATE_CLIENT_TLS_CA: %q has no certificate in PEM or DER format", f.ca)
-	}
-	if f.cert == "" && f.key == "" {
-		return config, nil
-	}
-
-	cert, certErr := readPEM(f.cert, "CERTIFICATE")
-	key, keyErr := readPEM(f.key, "PRIVATE KEY")
-	identity, err := tls.X509KeyPair(cert, key)
-	if err := cmp.Or(certErr, keyErr, err); err != nil {
-		return nil, fmt.Errorf("QUORATE_CLIENT_TLS_CERT and QUORATE_CLIENT_TLS_KEY: %w", err)
-	}
-	config.Certificates = []tls.Certificate{identity}
-	return config, nil
-}
-
-// readPEM reads a file in PEM format. It takes any other file for one block of this type in DER format.
-func readPEM(file, blockType string) ([]byte, error) {
-	content, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-
-	text := decodeText(content)
-	if !strings.Contains(text, "-----BEGIN") {
-		return pem.EncodeToMemory(&pem.Block{Type: blockType, Bytes: content}), nil
-	}
-
-	// A certificate that was copied from YAML is indented.
-	var tidied []byte
-	for line := range strings.Lines(text) {
-		tidied = fmt.Appendln(tidied, strings.TrimSpace(line))
-	}
-	return tidied, nil
-}
-
-// reloadingTLS reads its files, if it has any, before each handshake.
+// reloadingTLS makes each handshake with a copy of the program's configuration, in which it replaces only what came from
+// the files. crypto/tls therefore runs all its own checks, and those of the program.
 type reloadingTLS struct {
 	credentials.TransportCredentials
 
-	files  *tlsFiles
-	config atomic.Pointer[tls.Config]
+	config *tls.Config
+	files  *tlsFiles // nil unless the configuration is from ConfigFromEnv
+
+	// These hold the last valid content of the files, and are nil until the files have been read again.
+	cas      atomic.Pointer[trustedCAs]
+	identity atomic.Pointer[tls.Certificate]
 }
 
 func transportSecurity(config Config) credentials.TransportCredentials {
 	if config.TLS == nil {
 		return insecure.NewCredentials()
 	}
-
-	r := &reloadingTLS{TransportCredentials: credentials.NewTLS(config.TLS), files: config.tlsFiles}
-	r.config.Store(config.TLS.Clone())
-	return r
+	return &reloadingTLS{TransportCredentials: credentials.NewTLS(config.TLS), config: config.TLS.Clone(), files: config.tlsFiles}
 }
 
 func (r *reloadingTLS) ClientHandshake(ctx context.Context, _ string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	// A certificate and its key are replaced one after the other. Until they match, the previous pair stays in use.
-	if f := r.files; f != nil && canReread(f.ca) && (f.cert == "" || canReread(f.cert) && canReread(f.key)) {
-		if config, err := f.read(); err == nil {
-			r.config.Store(config)
-		}
+	config := r.config.Clone()
+	if r.files != nil {
+		r.renewCAs(config)
+		r.renewIdentity(config)
 	}
 
 	// Each SRV record has its own host, so the name comes from the socket instead of from gRPC's authority.
-	config := r.config.Load()
 	return credentials.NewTLS(config).ClientHandshake(ctx, cmp.Or(config.ServerName, conn.(*socket).host), conn)
 }
 
@@ -99,8 +50,82 @@ func (r *reloadingTLS) Clone() credentials.TransportCredentials {
 	return r
 }
 
-// canReread reports whether file is a regular one. A second read of a pipe could block forever.
-func canReread(file string) bool {
-	info, err := os.Stat(file)
-	return err == nil && info.Mode().IsRegular()
+// renewCAs replaces the CAs from the file with its current content, unless the program has set a pool of its own.
+func (r *reloadingTLS) renewCAs(config *tls.Config) {
+	f := r.files
+	if config.RootCAs != f.givenPool {
+		return
+	}
+
+	if canReread(f.ca) {
+		if cas, err := f.readCAs(); err == nil {
+			r.cas.Store(cas)
+		}
+	}
+	current := cmp.Or(r.cas.Load(), f.loadedCAs)
+
+	if f.givenPool.Equal(f.loadedCAs.pool) {
+		config.RootCAs = current.pool
+		return
+	}
+
+	// The program has added CAs. A pool can neither list its certificates nor drop one, so those that have left the file
+	// need a further check.
+	config.RootCAs = f.givenPool.Clone()
+	config.RootCAs.AppendCertsFromPEM(current.pem)
+	distrust(config, func(ca *x509.Certificate) bool { return isIn(f.loadedCAs.pool, ca) && !isIn(current.pool, ca) })
+}
+
+// distrust makes config ignore the chains that end at a removed CA, and reject a member that has no other chain.
+func distrust(config *tls.Config, isRemoved func(*x509.Certificate) bool) {
+	if config.InsecureSkipVerify {
+		return
+	}
+
+	verify := config.VerifyConnection
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		state.VerifiedChains = slices.DeleteFunc(slices.Clone(state.VerifiedChains), func(chain []*x509.Certificate) bool {
+			return isRemoved(chain[len(chain)-1])
+		})
+		if len(state.VerifiedChains) == 0 {
+			return errors.New("the certificate is signed by an authority that is no longer in QUORATE_CLIENT_TLS_CA")
+		}
+
+		if verify == nil {
+			return nil
+		}
+		return verify(state)
+	}
+}
+
+func isIn(pool *x509.CertPool, cert *x509.Certificate) bool {
+	extended := pool.Clone()
+	extended.AddCert(cert)
+	return extended.Equal(pool)
+}
+
+// renewIdentity replaces the certificate from the files with their current content, unless the program has changed it.
+func (r *reloadingTLS) renewIdentity(config *tls.Config) {
+	f := r.files
+	if f.loadedIdentity == nil {
+		return
+	}
+
+	// An equal certificate that the program has loaded by itself is its own too.
+	index := slices.IndexFunc(config.Certificates, func(c tls.Certificate) bool {
+		return reflect.DeepEqual(&c, f.loadedIdentity) && &c.Certificate[0] == &f.loadedIdentity.Certificate[0]
+	})
+	if index < 0 {
+		return
+	}
+
+	// A certificate and its key are replaced one after the other. Until they match, the previous pair stays in use.
+	if canReread(f.cert) && canReread(f.key) {
+		if identity, err := f.readIdentity(); err == nil {
+			r.identity.Store(identity)
+		}
+	}
+
+	config.Certificates = slices.Clone(config.Certificates)
+	config.Certificates[index] = *cmp.Or(r.identity.Load(), f.loadedIdentity)
 }
