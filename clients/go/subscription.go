@@ -25,14 +25,13 @@ type subscription struct {
 	hub           *watchHub
 	keys          *pb.Keys
 	progress      time.Duration
-	seen          uint64        // the client's newest revision when the watch began, which a lagging member may lack
 	ready         chan struct{} // notified when poll has a result
 	wantsPrev     bool          // whether events carry the previous values
 	wantsProgress bool          // whether a progress report notifies ready too
 
 	// The hub's mutex guards the rest.
 	id          uint64 // its id on the current stream, or 0
-	next        uint64 // the first revision that has not arrived; 0 until a member has named its own
+	next        uint64 // the first revision that has not arrived
 	partial     change // the fragments of a large revision
 	unread      []change
 	unreadBytes int
@@ -78,7 +77,7 @@ func (s *subscription) receiveOrWake(ctx context.Context) (change, error) {
 	return change{revision: s.position()}, nil
 }
 
-// position returns the revision up to which the consumer has received all changes, or 0 if that is not known yet.
+// position returns the revision up to which the consumer has received all changes.
 func (s *subscription) position() uint64 {
 	s.hub.mutex.Lock()
 	defer s.hub.mutex.Unlock()
@@ -86,7 +85,7 @@ func (s *subscription) position() uint64 {
 	if len(s.unread) > 0 {
 		return s.unread[0].revision - 1
 	}
-	return max(s.next, 1) - 1
+	return s.next - 1
 }
 
 // prompt asks the member for a progress report.
@@ -121,19 +120,6 @@ func (s *subscription) poll() (_ change, ok bool, _ error) {
 	return next, true, nil
 }
 
-// beginAfter sets the position of a subscription that no member has created yet.
-func (s *subscription) beginAfter(revision uint64) {
-	h := s.hub
-	h.mutex.Lock()
-	defer h.mutex.Unlock()
-
-	if s.next == 0 {
-		s.next = revision + 1
-		h.detach(s)
-		h.attach(s)
-	}
-}
-
 func (s *subscription) close() {
 	s.hub.mutex.Lock()
 	defer s.hub.mutex.Unlock()
@@ -156,20 +142,12 @@ func (s *subscription) request() *pb.WatchRequest {
 	})
 }
 
-// noteRevision gives a subscription without a position that of its member.
-func (s *subscription) noteRevision(revision uint64) {
-	if s.next == 0 {
-		s.next = max(revision, s.seen) + 1
-	}
-}
-
 // handle applies a response other than a cancellation.
 func (s *subscription) handle(r *pb.WatchResponse) {
 	revision := r.GetHeader().GetRevision()
 	switch {
 	case r.GetCreated():
 		s.refusedAt = 0
-		s.noteRevision(revision)
 		return
 	case r.GetProgress():
 		s.next = max(s.next, revision+1)

@@ -69,8 +69,14 @@ func collectWatchOptions(options []WatchOption) (o watchOptions) {
 }
 
 // Watch reports each change of a key once and in order, beginning at the revision start. To continue from a read, pass
-// its Revision plus one. With 0, the watch begins at the revision that the cluster reports about one round trip after
-// the loop has begun, so it can skip a change that is made meanwhile.
+// its Revision plus one.
+//
+// With 0, the watch reports every change that is made after Watch has returned, and none of the writes that this client
+// had finished before the call. Watch then waits until the cluster has named its revision, or until ctx ends. After a
+// second without a quorum, any member can name it, so the watch may also report earlier changes by other clients.
+//
+// The watch uses no resources outside a loop. Each loop begins at the same revision, and catches up from the history.
+// If the call has failed, the loop gets that error.
 //
 // If start lies beyond the cluster's next revision, it must come from another cluster, and the watch fails with
 // [ReasonFutureRevision]. If you store a revision, store [Client.ClusterID] with it, and pass that as
@@ -80,7 +86,7 @@ func collectWatchOptions(options []WatchOption) (o watchOptions) {
 // an error: that of ctx, or [ErrCompacted] if the changes are no longer available, for example. All watches of a client
 // share one stream, and a slow loop delays no others.
 //
-// During an outage, a watch waits silently, unless you pass [WithContactReports].
+// During an outage, the loop waits silently, unless you pass [WithContactReports].
 func (c *Client) Watch(ctx context.Context, key string, start int64, options ...WatchOption) iter.Seq2[WatchResponse, error] {
 	return c.watch(ctx, oneKey(key), key, start, collectWatchOptions(options))
 }
@@ -94,6 +100,13 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, start int64, op
 func (c *Client) watch(
 	ctx context.Context, keys *pb.Keys, firstKey string, start int64, o watchOptions,
 ) iter.Seq2[WatchResponse, error] {
+	if start == 0 {
+		var err error
+		if start, err = c.findStart(ctx, firstKey); err != nil {
+			return func(yield func(WatchResponse, error) bool) { yield(WatchResponse{}, err) }
+		}
+	}
+
 	return func(yield func(WatchResponse, error) bool) {
 		if err := c.checkWatch(ctx, firstKey, start); err != nil {
 			yield(WatchResponse{}, err)
@@ -106,13 +119,6 @@ func (c *Client) watch(
 			s.progress = confirmInterval
 		}
 		defer c.watches.add(s).close()
-
-		// The watch does not wait for this read, because it needs no quorum.
-		if start == 0 {
-			ctx, cancel := context.WithCancel(ctx)
-			defer cancel()
-			c.spawn(func() { c.findStart(ctx, s, firstKey) })
-		}
 
 		var err error
 		if o.reportsContact {
@@ -172,14 +178,6 @@ func (c *Client) checkWatch(ctx context.Context, key string, start int64) (err e
 		_, err = c.get(ctx, key, read{isCountOnly: true})
 	}
 	return err
-}
-
-// findStart gives a watch from 0 the cluster's revision, in case its member is slow to name one. Errors are left for the
-// watch itself to report.
-func (c *Client) findStart(ctx context.Context, s *subscription, key string) {
-	if found, err := c.get(ctx, key, read{isCountOnly: true}); err == nil {
-		s.beginAfter(found.GetHeader().GetRevision())
-	}
 }
 
 // isOutsideHistory reports whether a watch has ended because the cluster no longer has its revision, or has gone back

@@ -40,8 +40,8 @@ func newWatchHub(c *Client) *watchHub {
 	}
 }
 
-// subscribe watches keys from the revision start, or from the member's next one if that is 0. Several subscriptions may
-// share ready, which needs a buffer of one. The caller must close the result.
+// subscribe watches keys from the revision start, which must not be 0. Several subscriptions may share ready, which
+// needs a buffer of one. The caller must close the result.
 func (h *watchHub) subscribe(keys *pb.Keys, start uint64, progress time.Duration, ready chan struct{}) *subscription {
 	return h.add(&subscription{keys: keys, progress: progress, ready: ready, next: start})
 }
@@ -51,7 +51,7 @@ func (h *watchHub) add(s *subscription) *subscription {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 
-	s.hub, s.seen = h, h.client.revision.Load()
+	s.hub = h
 	h.all[s] = struct{}{}
 	h.attach(s)
 	return s
@@ -164,13 +164,12 @@ func (h *watchHub) dispatch(r *pb.WatchResponse) error {
 	return nil
 }
 
-// reset prepares all subscriptions for a new stream, whose member has reached revision.
-func (h *watchHub) reset(revision uint64) {
+// reset prepares all subscriptions for a new stream.
+func (h *watchHub) reset() {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 
 	for s := range h.all {
-		s.noteRevision(revision)
 		h.detach(s)
 		h.attach(s)
 	}

@@ -144,12 +144,11 @@ func receiveWatch(responses pb.Watch_WatchClient, m *member, needsContact bool) 
 // serve carries the subscriptions on s until it fails. It returns nil if s is no longer needed.
 func (h *watchHub) serve(s *watchStream) *Error {
 	// If this was one of the client's first calls, another one may have bound it to a different cluster meanwhile.
-	header := s.first.GetHeader()
-	if header.GetClusterId() != h.client.ClusterID() {
+	if s.first.GetHeader().GetClusterId() != h.client.ClusterID() {
 		s.hangUp()
 		return &Error{Reason: ReasonConnection, Message: s.member.endpoint + " belongs to another cluster", remedy: retry}
 	}
-	h.reset(header.GetRevision())
+	h.reset()
 
 	// A member stops reading while its responses are unread, so the requests need a goroutine of their own.
 	var sending sync.WaitGroup

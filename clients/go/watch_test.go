@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 )
 
 // pull returns a function that waits for the next element of a watch or an observation.
@@ -89,8 +90,14 @@ func TestClientsLeaveAMemberThatIsCutOffAndAWatchReportsCompaction(t *testing.T)
 	alone := connect(t, cluster.Endpoints[0])
 	equal(t, must(alone.Get(ctx, "key", WithLevel(Eventual))).Value, "1")
 
+	// It also names the start of a watch from 0, which skips what the client has seen on other members.
+	alone.revision.Store(client.revision.Load())
+	nextAlone := pull(t, alone.Watch(ctx, "key", 0))
+
 	last := must(client.Put(ctx, "key", "3")).Revision
 	run(t, cluster, "cluster", "heal")
+	equal(t, must(nextAlone()).Events[0].Value, "3")
+
 	run(t, cluster, "compact", fmt.Sprint(last))
 	is(t, errorOf(client.Get(ctx, "key", WithRevision(first))), ErrCompacted)
 
@@ -123,20 +130,38 @@ func TestAWatchFromZeroBeginsWhileItsMemberHangs(t *testing.T) {
 	must(pull(t, client.Watch(ctx, key, must(direct.Put(ctx, key, "old")).Revision))())
 	proxies[0].Silence()
 
-	change := inBackground(func() (WatchResponse, error) { return pull(t, client.Watch(ctx, key, 0))() })
-	eventually(t, "the watch has a position", func() bool {
-		client.watches.mutex.Lock()
-		defer client.watches.mutex.Unlock()
-
-		positioned := 0
-		for s := range client.watches.all {
-			positioned += int(min(s.next, 1))
-		}
-		return positioned == 2
-	})
+	changes := client.Watch(ctx, key, 0)
 	must(direct.Put(ctx, key, "new"))
+	equal(t, must(pull(t, changes)()).Events[0].Value, "new")
+}
 
-	equal(t, must(change()).Events[0].Value, "new")
+func TestAWatchFromZeroBeginsAtItsCallAndHoldsNothingUntilItsLoop(t *testing.T) {
+	ctx, client, key := begin(t)
+	must(client.Put(ctx, key, "before"))
+	watches := []iter.Seq2[WatchResponse, error]{client.Watch(ctx, key, 0), client.WatchPrefix(ctx, key, 0, WithContactReports())}
+
+	client.watches.mutex.Lock()
+	subscriptions := len(client.watches.all)
+	client.watches.mutex.Unlock()
+	equal(t, subscriptions, 0)
+	equal(t, len(client.sampler.allOrStop()), 0)
+
+	must(client.Put(ctx, key, "after"))
+	for _, changes := range watches {
+		equal(t, must(pull(t, changes)()).Events[0].Value, "after")
+	}
+}
+
+func TestTheLoopGetsTheErrorOfAWatchFromZero(t *testing.T) {
+	ctx, direct, key := begin(t)
+	hasReason(t, errorOf(pull(t, direct.Watch(ctx, strings.Repeat("k", 3<<20), 0))()), ReasonTooLarge)
+
+	client, proxies := connectByProxies(t, shared.Endpoints[0])
+	proxies[0].Silence()
+	is(t, errorOf(pull(t, client.Watch(within(t, 100*time.Millisecond), key, 0))()), context.DeadlineExceeded)
+
+	time.AfterFunc(100*time.Millisecond, func() { client.Close() })
+	is(t, errorOf(pull(t, client.Watch(ctx, key, 0))()), ErrClosed)
 }
 
 func TestAWatchThatIsNotReadDelaysNoOtherAndMissesNothing(t *testing.T) {
