@@ -16,20 +16,35 @@ func (h *hold) Context() context.Context {
 
 // Join returns a context that ends when ctx or the holder's own context does, for example at a shutdown or a loss. It
 // has the values and the deadline of ctx, and reads the clock as [Lock.Context] does. Call stop once the work has ended.
+//
+// If ctx belongs to other locks, leaderships or leases, or is derived from their contexts, the result checks those too.
 func (h *hold) Join(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	return h.lease.join(ctx)
 }
 
 // checked returns the lease's context, which reads the clock.
 func (l *lease) checked() context.Context {
-	return checkedContext{l.ctx, func() { l.check() }}
+	return checkedContext{l.ctx, func() {
+		l.check()
+
+		// Another goroutine may still be cancelling the derived contexts. A second cancellation waits for that.
+		if l.ctx.Err() != nil {
+			l.end(nil)
+		}
+	}}
 }
 
 func (l *lease) join(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
 	held := l.checked()
 	joined, cancel := context.WithCancelCause(ctx)
 
+	// ctx.Err would not read the clock through a derived context, such as one with a timeout.
+	outer, hasOuter := ctx.Value(nearestChecked{}).(checkedContext)
+
 	check := func() {
+		if hasOuter {
+			outer.check()
+		}
 		if held.Err() != nil {
 			cancel(context.Cause(held))
 		}
@@ -47,6 +62,16 @@ func (l *lease) join(ctx context.Context) (_ context.Context, stop context.Cance
 type checkedContext struct {
 	context.Context
 	check func()
+}
+
+// nearestChecked is the key under which a context has the nearest checkedContext among itself and its ancestors.
+type nearestChecked struct{}
+
+func (c checkedContext) Value(key any) any {
+	if _, ok := key.(nearestChecked); ok {
+		return c
+	}
+	return c.Context.Value(key)
 }
 
 func (c checkedContext) Done() <-chan struct{} {
