@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 )
 
@@ -30,7 +31,7 @@ func (c *Client) Elect(
 ) error {
 	for shortTerms := 0; ; shortTerms++ {
 		var l *Leadership
-		err := c.persist(ctx, "campaign in "+name, mayHeal, func(ctx context.Context) (err error) {
+		err := c.persist(ctx, "campaign", slog.String("election", name), mayHeal, func(ctx context.Context) (err error) {
 			l, err = c.Campaign(ctx, name, value, options...)
 			return err
 		})

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"strings"
 	"testing"
 )
 
@@ -91,12 +93,15 @@ func TestAtAShutdownElectResignsAfterTheWorkAndTheCommandTakesOver(t *testing.T)
 	waitForQueue(t, client, name, 0)
 }
 
-func TestALoopRetriesOnlyWhatCanHeal(t *testing.T) {
-	ctx, client, _ := begin(t)
+func TestALoopRetriesOnlyWhatCanHealAndLogsItsKeyAsAnAttribute(t *testing.T) {
+	ctx, _, _ := begin(t)
+	lines := make(logLines, 100)
+	client := connectWith(t, Config{Endpoints: shared.Endpoints, Logger: slog.New(slog.NewTextHandler(lines, nil))})
 	failures := []error{&Error{Reason: ReasonNoSpace}, &Error{Reason: ReasonOverloaded}, &Error{Reason: ReasonPermissionDenied}, nil}
 
-	hasReason(t, client.persist(ctx, "test", mayHeal, func(context.Context) (err error) {
+	hasReason(t, client.persist(ctx, "test", slog.String("key", "a\nb"), mayHeal, func(context.Context) (err error) {
 		err, failures = failures[0], failures[1:]
 		return err
 	}), ReasonPermissionDenied)
+	equal(t, strings.Contains(<-lines, `msg="quorate: cannot test: trying again" key="a\nb" reason=no_space`), true)
 }

@@ -3,6 +3,7 @@ package quorate
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"quorate.invalid/quorate/internal/pb"
@@ -18,7 +19,7 @@ func (m *Mirror) run() {
 
 	var err error
 	for err == nil {
-		err = c.persist(m.ctx, "follow the prefix "+m.prefix, mayHeal, m.followAndReload)
+		err = c.persist(m.ctx, "follow a prefix", slog.String("prefix", m.prefix), mayHeal, m.followAndReload)
 	}
 
 	if m.ctx.Err() == nil {

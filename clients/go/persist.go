@@ -3,13 +3,18 @@ package quorate
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 )
 
 // persist repeats a step of a long-running loop, such as a candidate or a mirror, while it fails with errors that mayHeal
 // accepts. Calls wait through outages by themselves, so these are errors that an operator must fix, such as a full disk.
 // All loops of a client share one back-off.
-func (c *Client) persist(ctx context.Context, what string, mayHeal func(error) bool, step func(context.Context) error) error {
+//
+// The warning names what the loop does, which must be a constant, because loggers escape only attributes such as subject.
+func (c *Client) persist(
+	ctx context.Context, what string, subject slog.Attr, mayHeal func(error) bool, step func(context.Context) error,
+) error {
 	var logged Reason
 	for rounds := 0; ; rounds++ {
 		err := step(ctx)
@@ -24,7 +29,7 @@ func (c *Client) persist(ctx context.Context, what string, mayHeal func(error) b
 		last, _ := errors.AsType[*Error](err)
 		if last != nil && last.Reason != logged {
 			logged = last.Reason
-			c.config.Logger.Warn("quorate: cannot "+what+": trying again", "reason", last.Reason, "error", last.Message)
+			c.config.Logger.Warn("quorate: cannot "+what+": trying again", subject, "reason", last.Reason, "error", last.Message)
 		}
 
 		c.backoffs.loops.wait(ctx, rounds, 0)

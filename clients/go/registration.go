@@ -3,11 +3,15 @@ package quorate
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
 	"quorate.invalid/quorate/internal/pb"
 )
+
+// replacementTime is how long a program has to end a registration that it has replaced, before that causes a warning.
+const replacementTime = time.Second
 
 // A Registration keeps a key in the store while this process runs.
 type Registration struct {
@@ -15,6 +19,7 @@ type Registration struct {
 	key, value string
 	ttl        time.Duration
 
+	kept    context.Context // ends with the registration
 	stop    context.CancelFunc
 	keeper  *cleanUp              // keeps the key until it is stopped, and then deletes it
 	current atomic.Pointer[lease] // the key's lease, while the key is known to be on it
@@ -27,9 +32,9 @@ type Registration struct {
 // Register puts a key that exists for as long as this process runs, such as the address of a worker. If the process dies,
 // the key disappears after ttl. Ten seconds outlast most failovers. ctx limits only the first put.
 //
-// The client puts the key again whenever it is missing, for example after a long outage or a pause, and logs a warning
-// while that fails. The first put replaces any existing key, so a process that restarts can reuse its name. If the key is
-// overwritten later, it is left alone until it is gone.
+// The client puts the key again whenever it is missing, for example after a long outage or a pause. The first put replaces
+// any existing key, so a process that restarts can reuse its name. If the key is overwritten later, it is left alone until
+// it is gone. The client logs a warning when it has lost the key, and while it cannot put it.
 //
 // To change the value, call Register again, and then end the old registration. [Client.Put] would make the key permanent,
 // and a value from [Client.Update] would last only until the key is put again.
@@ -53,10 +58,9 @@ func (c *Client) Register(ctx context.Context, key, value string, ttl time.Durat
 		return nil, err
 	}
 
-	kept, stop := context.WithCancel(c.closing)
-	r.stop = stop
+	r.kept, r.stop = context.WithCancel(c.closing)
 	r.keeper = c.goCleanUp(func(ctx context.Context) error {
-		r.keep(kept)
+		r.keep(r.kept)
 		return r.revoke(ctx)
 	})
 	return r, nil
@@ -107,7 +111,7 @@ func (r *Registration) keep(ctx context.Context) {
 		r.awaitLoss(ctx)
 
 		// Retry after every error, because even a refusal can end, for example when an operator restores a permission.
-		_ = r.client.persist(ctx, "register the key "+r.key, func(error) bool { return true }, r.restore)
+		_ = r.client.persist(ctx, "register a key", slog.String("key", r.key), func(error) bool { return true }, r.restore)
 	}
 }
 
@@ -181,10 +185,19 @@ func (r *Registration) putIfMissing(ctx context.Context) error {
 // note records the state of the key at a revision.
 func (r *Registration) note(kv *pb.KeyValue, revision uint64) {
 	r.revision = revision
+
+	var current *lease
 	if kv.GetLease() == r.lease.id {
-		r.current.Store(r.lease)
-	} else {
-		r.current.Store(nil)
+		current = r.lease
+	}
+	if previous := r.current.Swap(current); previous != nil && previous != current {
+		r.client.spawn(r.warnOfLoss)
+	}
+}
+
+func (r *Registration) warnOfLoss() {
+	if sleep(r.kept, replacementTime) {
+		r.client.config.Logger.Warn("quorate: a registered key is gone or overwritten: putting it again once it is missing", "key", r.key)
 	}
 }
 

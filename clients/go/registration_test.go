@@ -74,7 +74,7 @@ func TestARegisteredKeyReturnsAfterAnOutage(t *testing.T) {
 	eventually(t, "the registration knows its key", registration.IsRegistered)
 }
 
-func TestARegistrationReplacesAnExpiredLeaseWithoutAWarning(t *testing.T) {
+func TestARegistrationReplacesAnExpiredLeaseWithoutAFailure(t *testing.T) {
 	ctx, direct, key := begin(t)
 	var logged bytes.Buffer
 	client := connectWith(t, Config{Endpoints: shared.Endpoints, Logger: slog.New(slog.NewTextHandler(&logged, nil))})
@@ -86,6 +86,33 @@ func TestARegistrationReplacesAnExpiredLeaseWithoutAWarning(t *testing.T) {
 
 	client.Close()
 	equal(t, strings.Contains(logged.String(), "cannot register"), false)
+}
+
+// logLines receives each line of a log. It needs room for all of them.
+type logLines chan string
+
+func (l logLines) Write(line []byte) (int, error) {
+	l <- string(line)
+	return len(line), nil
+}
+
+func TestOnlyADisplacedRegistrationIsLogged(t *testing.T) {
+	ctx, direct, key := begin(t)
+	lines := make(logLines, 100)
+	client := connectWith(t, Config{Endpoints: shared.Endpoints, Logger: slog.New(slog.NewTextHandler(lines, nil))})
+
+	// The program changes a value as the reference says.
+	replaced := must(client.Register(ctx, key+"replaced", "old", time.Hour))
+	eventually(t, "the key is watched", func() bool { return isWatched(client, key+"replaced") })
+	must(client.Register(ctx, key+"replaced", "new", time.Hour))
+	is(t, replaced.End(ctx), nil)
+
+	must(client.Register(ctx, key+"displaced", "", time.Hour))
+	must(direct.Put(ctx, key+"displaced", "other"))
+	eventually(t, "the client has logged", func() bool { return len(lines) > 0 })
+	if line := <-lines; !strings.HasSuffix(line, `once it is missing" key=`+key+"displaced\n") {
+		t.Fatal(line)
+	}
 }
 
 func TestARegistrationRestoresADeletedKeyButYieldsToAnotherWriter(t *testing.T) {
