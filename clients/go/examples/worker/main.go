@@ -22,7 +22,7 @@ func main() {
 	shutdown, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 
-	err = client.Elect(shutdown, "jobs/report", "worker", func(ctx context.Context, leader *quorate.Leadership) error {
+	err = client.Elect(shutdown, "locks/report", "worker", func(ctx context.Context, leader *quorate.Leadership) error {
 		for ctx.Err() == nil {
 			log.Printf("leading with token %d", leader.Token())
 			time.Sleep(time.Second) // the work
