@@ -42,6 +42,7 @@ class Request:
     shared: bool = False
     permits: int | None = None
     previous: bool = False
+    delay: float = 0
 
     @property
     def keys(self):
@@ -172,6 +173,8 @@ class Commands:
     async def watch(self, request):
         events = await self.client.watch(request.keys, from_revision=request.revision, prev_kv=request.previous)
         request.respond(item="started")
+        await asyncio.sleep(request.delay)
+
         async for event in events:
             key = event.kv.key.decode()
             request.respond(item=(key, event.prev_kv.text) if event.prev_kv else key)

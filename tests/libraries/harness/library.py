@@ -128,9 +128,9 @@ class Client:
         call.value()
         return call.number
 
-    def watch(self, prefix, start=None, previous=None):
+    def watch(self, prefix, start=None, **options):
         """Returns a watch that has reached its documented start. Its further items are the keys of its events."""
-        call = self.begin("watch", key=prefix, revision=start, previous=previous)
+        call = self.begin("watch", key=prefix, revision=start, **options)
         call.wait_for_items(bool, "the watch has started")
         assert call.items.pop(0) == "started"
         return call
@@ -172,6 +172,10 @@ class Library:
 
     def __str__(self):
         return self.name
+
+    def log_lines(self):
+        """Returns what the library's clients have logged."""
+        return Path(f"{self}.log").read_text(errors="replace").splitlines()
 
     def start(self, variables):
         """Starts an adapter with exactly these variables. It has no client yet."""

@@ -54,3 +54,15 @@ def registration(cluster, library):
     client.do("register", key=f"{prefix}long", ttl=HOUR)
     client.do("close")
     eventually(lambda: not cluster.count(prefix), "the keys of the closed client are gone")
+
+
+@row()
+def displaced_registration(cluster, library):
+    """Another client overwrites a registered key. The library logs that, and escapes the key's control characters."""
+    key = f"{library}/a\nforged \x1b[2J"
+    library.connect().do("register", key=key, ttl=HOUR)
+    cluster.put(key, "other")
+
+    eventually(lambda: any("forged" in line for line in library.log_lines()), "the library has logged the key")
+    [line] = [line for line in library.log_lines() if "forged" in line]
+    assert "overwritten" in line and f"{library}/a" in line and "\x1b" not in line, f"the library has logged {line!r}"

@@ -6,6 +6,22 @@ from harness.table import row
 from harness.waiting import PATIENCE, eventually
 
 
+@row()
+def late_loop(cluster, library):
+    """A watch from 0 has every change after its call, even if its loop begins later. It lacks the client's earlier write."""
+    client = library.connect()
+    client.do("put", key=f"{library}/own")
+    watch = client.watch(f"{library}/", delay=1)
+    cluster.put(f"{library}/early")
+
+    def has_reported():
+        cluster.put(f"{library}/late")
+        return watch.items or watch.done()
+
+    eventually(has_reported, "the watch has reported a change")
+    assert watch.items[:1] == [f"{library}/early"], f"the watch has reported {watch.items}"
+
+
 @row(size=3)
 def hanging_endpoint(cluster, library):
     """A watch starts while its first endpoint hangs. It misses no change after its documented start."""
@@ -47,6 +63,25 @@ def own_write(cluster, library):
 
     eventually(have_reported, "each watch has reported a change")
     assert all(watch.items[0].endswith("later") for watch in watches), "a watch has reported its client's earlier write"
+
+
+@row(size=3, long=True)
+def start_without_quorum(cluster, library):
+    """A watch from 0 starts on the only member left, which lacks the client's last write. It reports just the later ones."""
+    laggard = yield cluster.follower
+    client = library.connect()
+    client.do("get", key="key")
+
+    yield lambda: cluster.inflict("cut_off", laggard)
+    client.do("put", key=f"{library}/own")
+
+    yield lambda: cluster.inflict("killed", *set(cluster.ids) - {laggard})
+    watch = client.watch(f"{library}/")
+
+    yield lambda: (cluster.network.heal(), cluster.start_all())
+    cluster.put(f"{library}/later")
+    watch.wait_for_items(bool, "the watch has reported a change")
+    assert watch.items[0] == f"{library}/later", f"the watch has reported {watch.items}"
 
 
 @row()

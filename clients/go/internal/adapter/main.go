@@ -39,6 +39,7 @@ type request struct {
 	Shared     bool
 	Permits    int
 	Previous   bool
+	Delay      float64
 }
 
 // A session is a client, and what it holds.

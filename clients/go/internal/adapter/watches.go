@@ -2,27 +2,27 @@ package main
 
 import (
 	"context"
+	"time"
 
 	"quorate.invalid/quorate"
 )
 
-func (s *session) watch(ctx context.Context, r request) (any, error) {
-	// A caller cannot tell when a watch from 0 has begun, so the module's guide starts a watch after a read.
-	if r.Revision == nil {
-		got, err := s.client.Get(ctx, r.Key)
-		if err != nil {
-			return nil, err
-		}
-		r.Revision = new(got.Revision + 1)
-	}
-	r.send("item", "started")
-
+func (s *session) watch(_ context.Context, r request) (any, error) {
 	var options []quorate.WatchOption
 	if r.Previous {
 		options = append(options, quorate.WithPrevKV())
 	}
 
-	for change, err := range s.client.WatchPrefix(context.Background(), r.Key, *r.Revision, options...) {
+	var start int64
+	if r.Revision != nil {
+		start = *r.Revision
+	}
+
+	changes := s.client.WatchPrefix(context.Background(), r.Key, start, options...)
+	r.send("item", "started")
+	time.Sleep(seconds(r.Delay))
+
+	for change, err := range changes {
 		if err != nil {
 			return nil, err
 		}

@@ -54,6 +54,7 @@ struct Request {
     shared: bool,
     permits: Option<u32>,
     previous: bool,
+    delay: f64,
 }
 
 impl Request {
@@ -182,5 +183,8 @@ async fn serve() -> io::Result<()> {
 
 #[tokio::main]
 async fn main() -> io::Result<()> {
+    let log = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_ansi(false);
+    log.with_writer(io::stderr).init();
+
     LocalSet::new().run_until(serve()).await
 }

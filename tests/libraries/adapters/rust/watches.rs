@@ -19,6 +19,7 @@ pub async fn watch(session: &Session, request: &Request) -> Outcome {
 
     let mut updates = watch.await?;
     request.emit("started");
+    tokio::time::sleep(Duration::from_secs_f64(request.delay)).await;
 
     while let Some(update) = updates.next().await {
         if let WatchUpdate::Events { events, .. } = update? {
