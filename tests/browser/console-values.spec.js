@@ -22,23 +22,35 @@ async function editor(page, start, cluster) {
   const url = await start("console", "--allow-writes", ...cluster.options).url();
   const { detail } = panes(page);
   const field = detail.getByRole("textbox", { name: "Value" });
+  const select = async (/** @type {number} */ from, /** @type {number} */ to) => {
+    await field.focus();
+    await field.evaluate((/** @type {HTMLTextAreaElement} */ field, [from, to]) => field.setSelectionRange(from, to), [from, to]);
+  };
   let key = "";
   return {
     detail,
     field,
     escapes: detail.getByRole("checkbox"),
-    /** @param {string | Buffer} value Stored under a new key. */
+    /** @param {string | Buffer | null} value Stored under a new key. With null, the form creates that key. */
     async open(value) {
       key = `value ${crypto.randomUUID()}`;
-      await cluster.put([key, value]);
+      if (value !== null) await cluster.put([key, value]);
       await page.goto(`${url}#keys?${new URLSearchParams({ key, by: "prefix", text: key })}`);
       await expect(detail.getByRole("heading", { name: key })).toBeVisible();
-      await detail.getByRole("button", { name: "Edit" }).press("Enter");
+      await page.getByRole("button", { name: value === null ? "New key" : "Edit" }).press("Enter");
+      if (value === null) await detail.getByRole("textbox", { name: "Key" }).fill(key);
+    },
+    select,
+    /** @param {Keystrokes} keystrokes */
+    async paste({ from, to, text }) {
+      await page.context().grantPermissions(["clipboard-write"]);
+      await select(from, to);
+      await page.evaluate((text) => navigator.clipboard.writeText(text), text);
+      await page.keyboard.press("ControlOrMeta+V");
     },
     /** @param {Keystrokes} keystrokes */
     async type({ from, to, text }) {
-      await field.focus();
-      await field.evaluate((/** @type {HTMLTextAreaElement} */ field, [from, to]) => field.setSelectionRange(from, to), [from, to]);
+      await select(from, to);
       await (text === "" ? page.keyboard.press("Delete") : page.keyboard.insertText(text));
     },
     /** Returns the bytes that were stored. */
@@ -97,6 +109,74 @@ test("mixed line endings survive an emptied line, and edits at both ends of a lo
   await field.press("Control+End");
   await page.keyboard.insertText("end");
   expect(String(await save())).toBe(`${long.slice(2)}end`);
+});
+
+for (const text of ["x\r\ny\r\n", "x\ry\r", "x\ny\n", "x\r\n\ny\r\rz"]) {
+  test(`pasted text keeps its line endings, in new and existing values: ${JSON.stringify(text)}`, { tag: "@long" }, async ({ page, start, cluster }) => {
+    const { open, save, paste, type, escapes } = await editor(page, start, cluster);
+
+    for (const hasEscapes of [false, true]) {
+      await open(null);
+      await escapes.setChecked(hasEscapes);
+      await paste({ from: 0, to: 0, text });
+      expect(String(await save())).toBe(text);
+    }
+
+    for (const [a, b] of [["\n", "\n"], ["\r\n", "\r\n"], ["\r", "\n"]]) {
+      await open(`a${a}b${b}c`);
+      await paste({ from: 2, to: 2, text });
+      await type({ from: 0, to: 0, text: "typed " });
+      expect(String(await save())).toBe(`typed a${a}${text}b${b}c`);
+    }
+
+    await open("a\r\nb\nc\r");
+    await paste({ from: 0, to: 6, text });
+    expect(String(await save())).toBe(text);
+  });
+}
+
+test("line endings survive undo, redo, moved lines, a drop and a phone's keyboard", { tag: "@long" }, async ({ page, start, cluster }) => {
+  const { open, save, paste, type, select, field } = await editor(page, start, cluster);
+  const press = (/** @type {string} */ keys) => page.keyboard.press(`ControlOrMeta+${keys}`);
+
+  for (const { keys, expected } of [{ keys: ["Z"], expected: "a\r\nb\r" }, { keys: ["Z", "Shift+Z"], expected: "a\nb\n" }]) {
+    await open("a\r\nb\r");
+    await paste({ from: 0, to: 4, text: "a\nb\n" });
+    for (const key of keys) await press(key);
+    expect(String(await save())).toBe(expected);
+  }
+
+  await open("a\r\nb\rc\n");
+  await select(0, 4);
+  await press("X");
+  await select(2, 2);
+  await press("V");
+  expect(String(await save())).toBe("c\na\r\nb\r");
+
+  const text = "x\r\ny\rz\n";
+  await open(null);
+  const box = await field.boundingBox();
+  const drag = { x: Number(box?.x) + 20, y: Number(box?.y) + 20, data: { items: [{ mimeType: "text/plain", data: text }], dragOperationsMask: 1 } };
+  const browser = await page.context().newCDPSession(page);
+  for (const type of /** @type {const} */ (["dragEnter", "dragOver", "drop"])) await browser.send("Input.dispatchDragEvent", { type, ...drag });
+  await expect(field).toHaveValue("x\ny\nz\n");
+  expect(String(await save())).toBe(text);
+
+  await open(null);
+  await type({ from: 0, to: 0, text });
+  expect(String(await save())).toBe(text);
+});
+
+test("the form names a byte order mark and the line endings, and converts them", { tag: "@long" }, async ({ page, start, cluster }) => {
+  const { open, save, paste, detail } = await editor(page, start, cluster);
+  await open(`${BYTE_ORDER_MARK}a\nb\n`);
+  await expect(detail).toContainText("Starts with a byte order mark.Line endings: LF.");
+
+  await paste({ from: 0, to: 0, text: `${BYTE_ORDER_MARK}x\r\n` });
+  await expect(detail).toContainText("Mixed line endings: 1 CRLF, 2 LF.");
+  await detail.getByRole("button", { name: "Convert to CRLF" }).click();
+  await expect(detail).toContainText("Line endings: CRLF.");
+  expect(String(await save())).toBe(`${BYTE_ORDER_MARK}x\r\na\r\nb\r\n`);
 });
 
 for (const { count, tag } of [{ count: 6, tag: [] }, { count: 120, tag: ["@long"] }]) {

@@ -169,7 +169,10 @@ async function call(address, request) {
   showOffline(response.status === 401 ? "This URL has no valid token. Open the URL that the command printed." : "");
   if (response.ok) return body;
   if (response.status === 414) throw new Problem(TOO_LONG, 414, false);
-  throw new Problem(body?.message ?? text.replace(/^Failed to deserialize.*?: /, ""), response.status, body?.maybe_committed ?? false);
+
+  // A proxy that gives up on a write does not know what became of it.
+  const maybeCommitted = body ? (body.maybe_committed ?? false) : request.method === "POST" && response.status >= 500;
+  throw new Problem(body?.message ?? text.replace(/^Failed to deserialize.*?: /, ""), response.status, maybeCommitted);
 }
 
 /**

@@ -95,6 +95,18 @@ export function showNewKey(pane, context) {
 }
 
 /**
+ * Shows a form again that the user left while it was being saved.
+ * @param {HTMLElement} pane
+ * @param {import("./outcomes.js").Draft} draft
+ * @param {Context} context
+ */
+export function showDraft(pane, { key, resume }, context) {
+  const main = el("div");
+  fill(pane, el("header", {}, el("h2", {}, key === null ? "New key" : bytes(key))), main);
+  replace(main, () => resume(context));
+}
+
+/**
  * Shows a form, unless the user prefers to keep a draft, and moves the focus to its first control.
  * @param {HTMLElement} place
  * @param {() => HTMLFormElement} makeForm

@@ -1,19 +1,19 @@
 // The forms that change a key. Each change applies only if the key is still as the user saw it.
 
-import { Problem, get } from "../../lib/api.js";
 import { bytes } from "../../lib/bytes.js";
 import { el, fill } from "../../lib/dom.js";
-import { protectDraft } from "../../lib/draft.js";
-import { sentence } from "../format.js";
-import { button, href, notice } from "../parts.js";
-import { Submitter } from "./submit.js";
+import { button, notice } from "../parts.js";
+import { Form } from "./form.js";
+import { Lifetime, lifetimeOf } from "./lifetime.js";
 import { Typing } from "./typing.js";
 import { valueBox } from "./value.js";
 
-/** @typedef {import("../../lib/dom.js").Child} Child */
 /** @typedef {import("./index.js").Context} Context */
 /** @typedef {import("./submit.js").Edit} Edit */
 /** @typedef {{key: string, now: import("./detail.js").Snapshot}} Base A key as the user saw it. */
+
+const SAVE = { doing: "Saving", done: "Saved" };
+const DELETE = { doing: "Deleting", done: "Deleted" };
 
 /**
  * A form that writes a value. Without a base, it asks for the name of a new key.
@@ -23,6 +23,7 @@ import { valueBox } from "./value.js";
  */
 export function editor(base, value, context) {
   const typing = new Typing(value, base === null);
+  const lifetime = new Lifetime(base?.now.version?.lease ?? 0);
   const submit = el("button", { class: "primary" }, "Save");
   const rival = el("div", { class: "rival", tabindex: -1 });
   const condition = el("span", {}, conditionOf(base, "Saved"));
@@ -33,13 +34,14 @@ export function editor(base, value, context) {
   const rebase = (latest) => {
     known = latest;
     fill(rival, latest && rivalOf(latest));
+    if (latest) lifetime.contest(latest.now.version);
+    else lifetime.reset();
     fill(submit, latest ? "Save anyway" : "Save");
     fill(condition, conditionOf(latest, "Saved"));
   };
-  typing.name.addEventListener("input", () => rebase(null));
 
   const edit = () => {
-    const change = { put: { value: typing.value(), lease: known?.now.version?.lease ?? 0 } };
+    const change = { put: { value: typing.value(), lease: lifetime.lease } };
     return known ? editOf(known, change) : { key: typing.key(), mod_revision: 0, change };
   };
   /** @param {Base} latest */
@@ -48,9 +50,15 @@ export function editor(base, value, context) {
     // With the focus on the button, a second Enter would replace a value that the user has not read.
     rival.focus();
   };
-  const element = form({ fields: typing.fields, details: rival, submit, condition, done: "Saved", edit, onConflict }, context);
-  protectDraft(element, () => typing.isChanged());
-  return element;
+  const typed = { key: base?.key ?? null, isChanged: () => typing.isChanged(), onConflict };
+  const form = new Form({ fields: typing.fields, details: [rival, lifetime.element], submit, condition, verb: SAVE, edit, typed }, context);
+
+  typing.name.addEventListener("input", () => {
+    // A conflict concerns the former name.
+    if (known) fill(form.outcome);
+    rebase(null);
+  });
+  return form.element;
 }
 
 /**
@@ -58,8 +66,9 @@ export function editor(base, value, context) {
  * @param {Base} latest
  */
 function rivalOf({ now: { version } }) {
-  if (!version) return el("p", {}, "The key no longer exists. Saving creates it again, without a lease.");
-  return [el("p", {}, `Saving replaces this value, of revision ${version.mod_revision}:`), valueBox(version.value)];
+  if (!version) return el("p", {}, "The key no longer exists. Saving creates it again.");
+  const lease = version.lease === 0 ? "" : ` and on lease ${version.lease}`;
+  return [el("p", {}, `Saving replaces this value, of revision ${version.mod_revision}${lease}:`), valueBox(version.value)];
 }
 
 /**
@@ -73,12 +82,11 @@ function rivalOf({ now: { version } }) {
  * @param {Context} context
  */
 export function restoration(base, { revision, version, shown, edit }, context) {
-  const lease = version.lease === 0 ? "without a lease" : `on lease ${version.lease}`;
-  const fields = [el("p", {}, `Restore the value of revision ${version.mod_revision}, ${lease}?`), shown];
+  const fields = [el("p", {}, `Restore the value of revision ${version.mod_revision}?`), shown, el("p", { class: "lifetime" }, lifetimeOf(version.lease))];
   const submit = el("button", { class: "primary" }, "Save");
   const other = button("Edit a copy", () => edit(version.value));
   const condition = conditionOf(base, "Saved");
-  return form({ fields, submit, other, condition, done: "Saved", edit: () => editOf(base, { restore: revision }) }, context);
+  return new Form({ fields, submit, other, condition, verb: SAVE, edit: () => editOf(base, { restore: revision }) }, context).element;
 }
 
 /**
@@ -92,7 +100,7 @@ export function deletion(base, context) {
   const fields = lock ? notice("loose", "This key is an entry of a lock or an election:", bytes(lock), harm) : null;
   const submit = el("button", { class: "danger" }, "Delete this key");
   const condition = conditionOf(base, "Deleted");
-  return form({ fields, submit, condition, done: "Deleted", edit: () => editOf(base, "delete") }, context);
+  return new Form({ fields, submit, condition, verb: DELETE, edit: () => editOf(base, "delete") }, context).element;
 }
 
 /**
@@ -111,76 +119,4 @@ function conditionOf(base, done) {
  */
 function editOf({ key, now }, change) {
   return { key, seen: now.revision, mod_revision: now.version?.mod_revision ?? 0, change };
-}
-
-/**
- * @param {object} parts
- * @param {Child} parts.fields
- * @param {HTMLElement} [parts.details] Follows the explanation of a failure.
- * @param {HTMLElement} parts.submit
- * @param {HTMLElement} [parts.other] Another button.
- * @param {string | HTMLElement} parts.condition
- * @param {string} parts.done
- * @param {() => Edit} parts.edit
- * @param {(latest: Base) => void} [parts.onConflict] Called if the key has changed. Without it, the key is shown anew.
- * @param {Context} context
- */
-function form({ fields, details, submit, other, condition, done, edit, onConflict }, context) {
-  const cancel = button("Cancel", () => context.choose(context.current()));
-  const outcome = el("div");
-  const element = el("form", { class: "editor" }, fields, outcome, details, el("div", { class: "tools" }, submit, other, cancel, el("span", { class: "quiet small" }, condition)));
-
-  const submitter = new Submitter();
-  // Text that is typed during a save would be lost when the save succeeds.
-  const setBusy = (/** @type {boolean} */ isBusy) => [...element.elements].forEach((control) => control.toggleAttribute("disabled", isBusy));
-  element.onsubmit = async (event) => {
-    event.preventDefault();
-    const request = edit();
-    setBusy(true);
-    fill(outcome);
-    try {
-      const { key, revision, wasEarlier } = await submitter.submit(request);
-      const summary = `${done} at revision ${revision}.`;
-      const success = wasEarlier ? notice("good", "Your change was saved.", `${summary} Only the response was lost.`) : notice("good", summary);
-      // The user may have left, or opened another form.
-      if (element.isConnected && !context.signal.aborted) context.conclude(key, success);
-      context.relist();
-    } catch (error) {
-      if (!(error instanceof Problem)) throw error;
-      const latest = error.status === 409 ? await readIfChanged(request) : null;
-      if (!element.isConnected || context.signal.aborted) return;
-      if (latest && !onConflict) return context.conclude(request.key, explain(error, request.key));
-
-      // The form stays, so that the user's text is not lost.
-      fill(outcome, explain(error, request.key));
-      setBusy(false);
-      if (latest) onConflict?.(latest);
-      else submit.focus();
-    }
-  };
-  return element;
-}
-
-/**
- * Returns the key of a refused edit, if it is no longer as the user saw it. If the read fails, the next attempt is
- * refused too, and reads again.
- * @param {Edit} edit
- * @returns {Promise<Base | null>}
- */
-async function readIfChanged({ key, mod_revision }) {
-  const now = await get("/keys/value", { key }).catch(() => null);
-  return now && (now.version?.mod_revision ?? 0) !== mod_revision ? { key, now } : null;
-}
-
-/**
- * @param {Problem} problem
- * @param {string} key
- */
-function explain(problem, key) {
-  const look = el("a", { href: href("keys", { key }), target: "_blank" }, "Open the key in a new tab");
-  if (problem.maybeCommitted) {
-    return notice("loose", "The outcome is unknown.", sentence(problem.message), " The change may have been applied, or may still be. It is safe to try again. ", look);
-  }
-  const why = problem.status === 410 ? "This version was compacted." : sentence(problem.message);
-  return notice("bad", "This attempt changed nothing.", why);
 }

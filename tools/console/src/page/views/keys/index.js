@@ -6,7 +6,9 @@ import { mayDiscardDraft } from "../../lib/draft.js";
 import { poll } from "../live.js";
 import { outage } from "../members.js";
 import { badge, button, bytesLookup, heading, href, layOut, notice, refresh, typed } from "../parts.js";
-import { showKey, showNewKey } from "./detail.js";
+import { showDraft, showKey, showNewKey } from "./detail.js";
+import { lateWrites } from "./form.js";
+import { takeDraft } from "./outcomes.js";
 import { listing, markCurrent, moveFocus } from "./tree.js";
 
 /**
@@ -39,6 +41,8 @@ const opened = new Set();
  */
 export async function show(root, signal, parameters) {
   const isWritable = await get("/keys/writable", {}, signal).catch(() => false);
+  if (signal.aborted) return;
+
   const list = el("nav", { class: "tree", "aria-label": "Keys", onkeydown: moveFocus });
   const detail = el("section", { class: "card detail", "aria-label": "Chosen key", tabindex: -1 });
   const [nextListing, nextDetail] = [successive(signal), successive(signal)];
@@ -58,11 +62,15 @@ export async function show(root, signal, parameters) {
     root.querySelectorAll("a.switch").forEach((link) => link.setAttribute("href", switched()));
   }
 
+  /** @type {HTMLElement | undefined} */
+  let lastOutcome;
+
   /**
    * @param {string | null} key
    * @param {HTMLElement} [outcome]
    */
   function open(key, outcome) {
+    lastOutcome = outcome;
     remember({ key, revision: null }, key === context.current() ? "replaceState" : "pushState");
     markCurrent(list, key);
     // On a narrow screen, the key appears below the tree, and the focus brings it into view.
@@ -106,12 +114,22 @@ export async function show(root, signal, parameters) {
     el("div", { class: "panes" }, el("div", { class: "card browser" }, search, list), detail),
   );
 
+  const draft = takeDraft(parameters.get("draft"));
+  if (parameters.has("draft")) remember({ draft: null }, "replaceState");
+  if (draft) showDraft(detail, draft, { ...context, signal: nextDetail() });
+
   const load = () => {
     context.relist();
     if (detail.querySelector("form")) return;
-    showKey(detail, { key: context.current(), revision: parameters.get("revision") }, { ...context, signal: nextDetail() });
+
+    // A write that waited out an outage ends just before this reload, which must not remove its outcome.
+    const outcome = lastOutcome?.isConnected ? lastOutcome : undefined;
+    showKey(detail, { key: context.current(), revision: parameters.get("revision"), outcome }, { ...context, signal: nextDetail() });
   };
   load();
+
+  const onLateWrite = (/** @type {Event} */ event) => (/** @type {CustomEvent} */ (event).detail === context.current() ? load() : context.relist());
+  lateWrites.addEventListener("written", onLateWrite, { signal });
   // Stale data is marked as such already, and is meant to be read during an outage.
   if (!context.stale) reportOutages(health, signal, load);
 }

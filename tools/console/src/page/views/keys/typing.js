@@ -3,15 +3,13 @@
 import { fromTyped, toEscaped, toText } from "../../lib/bytes.js";
 import { el, fill } from "../../lib/dom.js";
 import { notice } from "../parts.js";
-import { forField, fromField } from "./line-endings.js";
+import { TextField } from "./text-field.js";
 
 export class Typing {
   name = el("input", { required: true, spellcheck: "false", autocapitalize: "off" });
-  text = el("textarea", { rows: 10, spellcheck: "false", autocapitalize: "off" });
+  field = new TextField();
   hasEscapes = el("input", { type: "checkbox", onchange: () => this.convert() });
   refusal = el("div");
-  /** The plain text that the field started with, which has the line endings. */
-  original = "";
 
   /**
    * @param {string} value Escaped.
@@ -20,16 +18,16 @@ export class Typing {
   constructor(value, hasKey) {
     const text = toText(value);
     this.hasEscapes.checked = text === null;
-    if (text === null) this.text.value = value;
-    else this.showText(text);
     this.initial = text ?? value;
+    this.field.text = this.initial;
     this.wasText = text !== null;
 
     const scope = hasKey ? " in the key and the value" : " in the value";
     const label = el("span", {}, "Use escapes such as ", el("code", {}, "\\xff"), " and ", el("code", {}, "\\\\"), scope);
     this.fields = [
       hasKey && el("label", {}, "Key", this.name),
-      el("label", {}, "Value", this.text),
+      el("label", {}, "Value", this.field.element),
+      this.field.caption,
       el("label", { class: "option" }, this.hasEscapes, label),
       this.refusal,
     ];
@@ -42,17 +40,11 @@ export class Typing {
 
   /** Returns the value, escaped for the API. */
   value() {
-    return this.hasEscapes.checked ? this.text.value : fromTyped(fromField(this.text.value, this.original), false);
+    return fromTyped(this.field.text, this.hasEscapes.checked);
   }
 
   isChanged() {
     return this.name.value !== "" || (this.wasText ? toText(this.value()) : this.value()) !== this.initial;
-  }
-
-  /** @param {string} text */
-  showText(text) {
-    this.original = text;
-    this.text.value = forField(text);
   }
 
   /** Rewrites the fields after a click on the checkbox, so that they stand for the same bytes as before. */
@@ -60,15 +52,15 @@ export class Typing {
     fill(this.refusal);
     if (this.hasEscapes.checked) {
       this.name.value = toEscaped(this.name.value);
-      this.text.value = toEscaped(fromField(this.text.value, this.original));
+      this.field.text = toEscaped(this.field.text);
       return;
     }
 
-    const [key, text] = [toText(this.name.value), toText(this.text.value)];
+    const [key, text] = [toText(this.name.value), toText(this.field.text)];
     if (text === null) return this.refuse("The value is not UTF-8, or has an invalid escape.");
     if (key === null || /[\r\n]/.test(key)) return this.refuse("The key is not one line of UTF-8, or has an invalid escape.");
     this.name.value = key;
-    this.showText(text);
+    this.field.text = text;
   }
 
   /** @param {string} why */
