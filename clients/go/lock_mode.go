@@ -3,6 +3,7 @@ package quorate
 import (
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"quorate.invalid/quorate/internal/pb"
@@ -18,7 +19,7 @@ var nativeEntry = regexp.MustCompile(`^/[0-9a-f]{16}(x|s|p[1-9][0-9]{0,8})$`)
 // A lockMode says with whom a holder shares its lock. The zero value is exclusive.
 //
 // Whether an entry holds the lock follows from the entries ahead of it. An exclusive entry must be the first, a shared one
-// must follow only shared ones, and a permit must follow fewer than its number of permits, and nothing else.
+// must follow only shared ones, and a permit must follow only permits, and fewer than the lowest number among them and itself.
 type lockMode struct {
 	kind    pb.LockMode_Kind
 	permits int
@@ -33,8 +34,9 @@ func WithShared() LockOption {
 	return func(o *lockOptions) { o.modes = append(o.modes, lockMode{kind: pb.LockMode_SHARED}) }
 }
 
-// WithPermits makes the lock a semaphore with at most this many holders, from 1 to 10,000. All its users must give the same
-// number. What [WithShared] says about tokens applies too.
+// WithPermits makes the lock a semaphore with at most this many holders, from 1 to 10,000. If callers give different numbers,
+// each is bound by the lowest among its own and those of the holders and waiters ahead of it. What [WithShared] says about
+// tokens applies too.
 func WithPermits(permits int) LockOption {
 	return func(o *lockOptions) { o.modes = append(o.modes, lockMode{pb.LockMode_PERMITS, permits}) }
 }
@@ -62,6 +64,11 @@ func (m lockMode) encode() *pb.LockMode {
 	return &pb.LockMode{Kind: m.kind, Permits: uint32(m.permits)}
 }
 
+// decodeMode caps the number of permits, because a higher one than this client's own never applies.
+func decodeMode(mode *pb.LockMode) lockMode {
+	return lockMode{mode.GetKind(), int(min(mode.GetPermits(), permitsMax))}
+}
+
 func (m lockMode) entryKey(name string, lease uint64) string {
 	switch m.kind {
 	case pb.LockMode_SHARED:
@@ -75,7 +82,7 @@ func (m lockMode) entryKey(name string, lease uint64) string {
 // A queued is another caller's entry in a queue.
 type queued struct {
 	key  string
-	kind pb.LockMode_Kind
+	mode lockMode
 }
 
 // decodeEntry returns false for the entries of etcd's clients, and for other data.
@@ -85,30 +92,41 @@ func decodeEntry(name, key string) (queued, bool) {
 		return queued{}, false
 	}
 
-	switch rest[len("/")+16] {
+	switch mode := rest[len("/")+16:]; mode[0] {
 	case 's':
-		return queued{key, pb.LockMode_SHARED}, true
+		return queued{key, lockMode{kind: pb.LockMode_SHARED}}, true
 	case 'p':
-		return queued{key, pb.LockMode_PERMITS}, true
+		permits, err := strconv.Atoi(mode[1:])
+		return queued{key, lockMode{pb.LockMode_PERMITS, permits}}, err == nil
 	}
-	return queued{key, pb.LockMode_EXCLUSIVE}, true
+	return queued{key, lockMode{}}, true
 }
 
 // blockers returns keys of which at least one must be deleted before an entry of this mode holds the lock. ahead lists
 // entries before it, nearest first. It may omit some, and the entry holds the lock only if none of all blocks it.
 func (m lockMode) blockers(ahead []queued) (keys []string) {
 	for _, other := range ahead {
-		if m.isExclusive() || other.kind != m.kind {
+		if m.isExclusive() || other.mode.kind != m.kind {
 			return []string{other.key}
 		}
 	}
-	if m.kind == pb.LockMode_SHARED || len(ahead) < m.permits {
+	if m.kind == pb.LockMode_SHARED {
 		return nil
 	}
 
-	// With the nearest entries as blockers, a release wakes only as many waiters as there are permits.
-	for _, other := range ahead[:m.permits] {
-		keys = append(keys, other.key)
+	// Any n entries block the waiter if it or one of them allows only n holders. With the nearest such entries as blockers,
+	// a release wakes only as many waiters as there are permits, unless the released entry had a lower number than theirs.
+	lowest := m.permits
+	for index, farthest := range ahead {
+		lowest = min(lowest, max(farthest.mode.permits, 1))
+		if index+1 < lowest {
+			continue
+		}
+
+		for _, other := range ahead[:lowest-1] {
+			keys = append(keys, other.key)
+		}
+		return append(keys, farthest.key)
 	}
-	return keys
+	return nil
 }

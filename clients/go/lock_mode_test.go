@@ -15,7 +15,7 @@ import (
 )
 
 // modeOptions has an option for each letter: exclusive, shared, or a number of permits.
-var modeOptions = map[rune][]LockOption{'x': nil, 's': {WithShared()}, '1': {WithPermits(1)}, '2': {WithPermits(2)}}
+var modeOptions = map[rune][]LockOption{'x': nil, 's': {WithShared()}, '1': {WithPermits(1)}, '2': {WithPermits(2)}, '3': {WithPermits(3)}}
 
 // joinQueue writes an entry as Lock does, without waiting for its turn.
 func joinQueue(ctx context.Context, client *Client, name string, letter rune) entry {
@@ -35,7 +35,7 @@ func TestTheClientAndTheMembersAgreeOnWhoHolds(t *testing.T) {
 	var queues sync.WaitGroup
 	defer queues.Wait()
 
-	for _, modes := range []string{"xxs2", "ssxs", "ss2s", "2222", "22s2", "2x2", "1212", "21"} {
+	for _, modes := range []string{"xxs2", "ssxs", "ss2s", "2222", "22s2", "2x2", "1212", "21", "13", "313", "323", "233", "3331"} {
 		queues.Go(func() {
 			name := prefix + modes
 			var entries []entry
@@ -57,6 +57,56 @@ func TestTheClientAndTheMembersAgreeOnWhoHolds(t *testing.T) {
 	}
 }
 
+// fits is the model of a semaphore: a permit holds if it and every entry ahead allow that many holders.
+func fits(mode lockMode, ahead []queued) bool {
+	isFull := func(other queued) bool { return other.mode.permits <= len(ahead) }
+	return mode.permits > len(ahead) && !slices.ContainsFunc(ahead, isFull)
+}
+
+func TestEverySmallSemaphoreFollowsTheModel(t *testing.T) {
+	var extend func(ahead []queued)
+	extend = func(ahead []queued) {
+		for permits := 1; permits <= 4; permits++ {
+			mode := lockMode{pb.LockMode_PERMITS, permits}
+			if blockers := mode.blockers(ahead); fits(mode, ahead) != (len(blockers) == 0) {
+				t.Fatalf("%v behind %v has the blockers %q", mode, ahead, blockers)
+			}
+
+			// However little a waiter has read, it cannot get its turn while all its blockers remain.
+			for read := range len(ahead) + 1 {
+				blockers := mode.blockers(ahead[:read])
+				left := slices.DeleteFunc(slices.Clone(ahead), func(other queued) bool { return !slices.Contains(blockers, other.key) })
+				if len(blockers) > permits || len(blockers) > 0 && fits(mode, left) {
+					t.Fatalf("%v behind %v waits for %q", mode, ahead[:read], blockers)
+				}
+			}
+
+			if len(ahead) < 5 {
+				own, _ := decodeEntry("l", mode.entryKey("l", uint64(len(ahead))))
+				equal(t, own.mode, mode)
+				extend(append([]queued{own}, ahead...))
+			}
+		}
+	}
+	extend(nil)
+}
+
+func TestAWaiterSeesALowerNumberBeyondWhatItReads(t *testing.T) {
+	ctx, client, name := begin(t)
+	lowest := joinQueue(ctx, client, name, '1')
+
+	var others Txn
+	for i := range nearestSharedKeys + 3 {
+		others.Then = append(others.Then, OpPut(fmt.Sprintf("%s/data-%d", name, i), ""))
+	}
+	must(client.Txn(ctx, others))
+	last := joinQueue(ctx, client, name, '3')
+	equal(t, must(last.findPosition(ctx)).blockers, []string{lowest.guard.Key})
+
+	must(client.Delete(ctx, lowest.guard.Key))
+	must(last.awaitTurn(ctx))
+}
+
 func TestTryLockInEveryPairOfModes(t *testing.T) {
 	ctx, client, prefix := begin(t)
 	for held, heldOptions := range modeOptions {
@@ -64,7 +114,7 @@ func TestTryLockInEveryPairOfModes(t *testing.T) {
 		must(client.TryLock(ctx, name, append(heldOptions, lasting)...))
 		for asked, options := range modeOptions {
 			second, err := client.TryLock(ctx, name, append(options, lasting)...)
-			if pair := string(held) + string(asked); pair == "ss" || pair == "12" || pair == "22" {
+			if slices.Contains([]string{"ss", "22", "23", "32", "33"}, string(held)+string(asked)) {
 				is(t, must(second, err).Unlock(ctx), nil)
 			} else {
 				is(t, err, ErrLocked)

@@ -130,7 +130,7 @@ func (e entry) askForBlockers(ctx context.Context) ([]string, error) {
 			slices.Reverse(ahead)
 			return e.mode.blockers(ahead), nil
 		}
-		ahead = append(ahead, queued{string(other.GetOwnerKey()), other.GetMode().GetKind()})
+		ahead = append(ahead, queued{string(other.GetOwnerKey()), decodeMode(other.GetMode())})
 	}
 	if !queue.GetMore() || len(ahead) == 0 {
 		return nil, errLost("its key was deleted")
