@@ -27,7 +27,7 @@ class LockRequest:
 
     def is_excluded_by(self, held: list[LockRequest]) -> bool:
         if self.permits:
-            return len(held) >= self.permits or not all(other.permits for other in held)
+            return any(len(held) >= (request.permits or 1) for request in [self, *held])
         return not all(self.shared and other.shared for other in held)
 
 

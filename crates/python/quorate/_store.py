@@ -139,7 +139,7 @@ class BaseStore[LeaseT: BaseLease, LockT: BaseLock, LeadershipT: BaseLeadership]
             wait: How long to wait in the queue before `NotAcquired`. 0 tries once, and None waits forever.
             value: Describes the holder, for `quorate locks`. If it is empty, it names this host and process.
             shared: Admits other shared holders.
-            permits: Admits this many holders, as a semaphore does.
+            permits: Admits this many holders, as a semaphore does, or fewer if a caller ahead has a lower number.
             progress_timeout: Gives up the lock if the program does not call `progress` for this long.
         """
         value = value or f"{socket.gethostname()}:pid={os.getpid()}"
