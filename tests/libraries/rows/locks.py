@@ -56,6 +56,55 @@ def order(cluster, library, trouble):
         client.do("unlock", lock=waiter.number)
 
 
+class Semaphore:
+    """The callers of one semaphore, in the order of its queue."""
+
+    def __init__(self, cluster, client, name):
+        self.cluster, self.client, self.name, self.calls = cluster, client, name, []
+
+    def join(self, *numbers):
+        for permits in numbers:
+            self.calls.append(self.client.begin_lock(self.name, ttl=60, permits=permits))
+            eventually(lambda: self.cluster.count(f"{self.name}/") == len(self.calls), "the caller is in the queue")
+
+    def release_first(self):
+        self.client.do("unlock", lock=self.calls.pop(0).number)
+
+    def expect_holders(self, count):
+        for call in self.calls[:count]:
+            call.value()
+        # Nothing shows when a waiter has read its queue.
+        time.sleep(0.2)
+        assert outcomes(self.calls)["ok"] == count, f"{self.name} should have {count} holders: {outcomes(self.calls)}"
+
+
+@row()
+def mixed_permits(cluster, library):
+    """The lowest number of permits among a caller and those ahead applies, so a rolling restart can change it."""
+    client = library.connect()
+    low_first, high_first, pool = (Semaphore(cluster, client, f"locks/{library}/{name}") for name in "abc")
+
+    # One release admits all the waiters that only its number kept out.
+    low_first.join(1, 3, 3, 3)
+    low_first.expect_holders(1)
+    low_first.release_first()
+    low_first.expect_holders(3)
+
+    # A waiter's number binds those behind it, but no holder ahead.
+    high_first.join(3, 1, 3)
+    high_first.expect_holders(1)
+    high_first.release_first()
+    high_first.expect_holders(1)
+
+    # Three workers restart in turn with 3 permits instead of 2, and then with 2 again.
+    pool.join(2, 2, 2)
+    pool.expect_holders(2)
+    for permits, holders in (3, 2), (3, 2), (3, 3), (2, 2), (2, 2), (2, 2):
+        pool.release_first()
+        pool.join(permits)
+        pool.expect_holders(holders)
+
+
 @row()
 def revoked_waiter(cluster, library):
     """A waiter is frozen when its turn comes, and its lease is revoked. It does not get the lock."""
