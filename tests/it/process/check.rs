@@ -109,6 +109,32 @@ fn a_guarantee_has_one_status() {
 
 #[test_tag::tag(slow)]
 #[test]
+fn a_stale_token_without_revisions_is_found_or_named_as_not_checked() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let run = |call: u64| {
+        let rows = format!(
+            r#"{{"quorate_history":1}}
+            {{"index":1,"process":1,"call":1,"ret":2,"outcome":"ok","f":"acquire","lock":"l","token":2}}
+            {{"index":2,"process":2,"call":3,"ret":5,"outcome":"ok","f":"acquire","lock":"l","token":4}}
+            {{"index":3,"process":2,"call":6,"ret":7,"outcome":"ok","f":"guarded","lock":"l","token":4,"key":"k","value":"new","done":true}}
+            {{"index":4,"process":1,"call":{call},"ret":9,"outcome":"ok","f":"guarded","lock":"l","token":2,"key":"k","value":"old","done":true}}"#
+        );
+        fs::write(&file, rows).expect("written");
+        cli::run(&["check", file.path().to_str().expect("UTF-8")])
+    };
+
+    let output = run(8).expect(1).stdout;
+    assert!(output.contains("stale-token-write"), "{output}");
+
+    // This write began before the lock had moved, so it may have come first.
+    let output = run(4).expect(0).stdout;
+    for gap in ["fencing: 1 write without `revision`", "mutual-exclusion: 2 grants without `sure_until`"] {
+        assert!(output.contains(&format!("not checked: {gap}\n")), "{output}");
+    }
+}
+
+#[test_tag::tag(slow)]
+#[test]
 fn transactions_are_judged_by_the_chosen_standard() {
     let standards = ["read-committed", "snapshot-isolation", "serializable", "strict-serializable"];
     for (name, strongest, codes) in [

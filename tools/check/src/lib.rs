@@ -26,7 +26,7 @@
 //! inconclusive check never counts as a pass: a search that reaches its deadline or memory limit
 //! reports [`Verdict::Unknown`], and a history that proves nothing is [`Verdict::Void`].
 //! [`assumptions()`] lists what a verdict takes for granted. [`Findings::coverage`] has the status of each guarantee,
-//! and how many chances it had to fail.
+//! and how many chances it had to fail. It also names each missing field that could hide a violation.
 //!
 //! Transactions are judged by [`Options::standard`]. [`Findings::isolation`] names the strongest standard that they meet.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -125,6 +125,7 @@ fn run(history: &History, job: &Job) -> Findings {
 
     assumptions::check_excuses(history, &mut findings);
     coverage::keys::count(history, &mut findings);
+    coverage::fields::count(&index, &mut findings);
 
     // A history in which no tier found anything to check must not count as a pass.
     let mut others = findings.tiers.iter().filter(|(name, _)| **name != wellformed::TIER);

@@ -43,6 +43,11 @@ impl Promises<'_> {
         self.findings.coverage.add(guarantee, count);
     }
 
+    /// Records rows that these guarantees could not judge. See [`Coverage::lacks`](crate::coverage::Coverage::lacks).
+    pub fn lacks(&mut self, guarantees: &[Guarantee], count: usize, row: &'static str, field: &'static str) {
+        self.findings.coverage.lacks(guarantees, count, row, field);
+    }
+
     /// Records a violation. If a fault broke the assumption about clock rates during the span in
     /// [`Broken::clock`], the violation is excused: it is counted, but does not affect the verdict.
     pub fn broken(&mut self, guarantee: &'static str, broken: Broken) {

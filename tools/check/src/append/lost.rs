@@ -165,12 +165,14 @@ fn report_blind_spots(lists: &Lists, findings: &mut Findings) {
     let standard = findings.isolation.standard();
     if unread > 0 {
         findings.coverage.omit(format!(
-            "a loss of the latest elements of {unread} list(s): they have no final read, and {standard} allows stale reads"
+            "retention: a loss of the latest elements of {unread} list(s): they have no final read (see `part` and \
+             `:final?`), and {standard} allows stale reads"
         ));
     }
     if differing > 0 && findings.servers().is_empty() {
         findings.coverage.omit(format!(
-            "a loss on a single server: the final reads of {differing} list(s) differ, but {standard} allows stale reads"
+            "retention: a loss on a single server: the final reads of {differing} list(s) differ and name no `node`, \
+             but {standard} allows stale reads"
         ));
     }
 }

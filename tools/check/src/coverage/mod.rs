@@ -4,15 +4,21 @@
 //! A check that finds nothing proves little unless the history could have shown a violation. A *chance* is a
 //! situation in which a faulty store or client would have been caught, such as a read after another client's write.
 //! A guarantee without a chance or a violation is *not checked*. That does not change the verdict.
+//!
+//! A missing optional field must not hide a violation. A check that skips a row for that reason calls
+//! `Coverage::lacks`, which names the guarantee and the field as not checked, even if other rows gave it chances.
 
+pub(crate) mod fields;
 mod guarantee;
 pub(crate) mod keys;
+mod missing;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Serialize, Serializer};
 
+use self::missing::MissingFields;
 pub use self::{guarantee::Guarantee, status::Status};
 use crate::Verdict;
 
@@ -25,6 +31,7 @@ pub struct Coverage {
     breaches: BTreeMap<Guarantee, Status>,
     /// Why a guarantee has no chance, and what to do about that.
     explanations: BTreeMap<Guarantee, String>,
+    missing_fields: MissingFields,
     omissions: Vec<String>,
 }
 
@@ -41,6 +48,29 @@ impl Coverage {
         }
     }
 
+    /// Records that `count` rows could hide a violation of these guarantees, because they lack a field. `row` describes
+    /// one of them, and begins with a noun.
+    pub(crate) fn lacks(
+        &mut self,
+        guarantees: &[Guarantee],
+        count: usize,
+        row: &'static str,
+        field: &'static str,
+    ) {
+        if count == 0 {
+            return;
+        }
+        self.list(guarantees);
+        for guarantee in guarantees {
+            self.missing_fields.add(*guarantee, row, field, count as u64);
+        }
+    }
+
+    /// Stops naming missing fields, for a recorder whose user cannot add them.
+    pub fn ignore_missing_fields(&mut self) {
+        self.missing_fields = MissingFields::default();
+    }
+
     /// Records that a guarantee did not hold. A violation outweighs any number of excused ones.
     pub(crate) fn breach(&mut self, guarantee: Guarantee, status: Status) {
         let known = self.breaches.entry(guarantee).or_insert(status);
@@ -50,6 +80,7 @@ impl Coverage {
     /// Removes a guarantee and its chances, because it does not concern what was tested.
     pub fn remove(&mut self, guarantee: Guarantee) {
         self.chances.remove(&guarantee);
+        self.missing_fields.remove(guarantee);
     }
 
     /// Lists a guarantee as not checked, whatever was counted, because the test could not have seen it fail.
@@ -116,11 +147,27 @@ impl Coverage {
 
     /// Returns one phrase for each thing that the verdict does not cover.
     pub fn not_checked(&self) -> Vec<String> {
-        let idle = self.unchecked().map(|guarantee| match self.explanations.get(&guarantee) {
-            Some(why) => format!("{}: {why}", guarantee.name()),
-            None => format!("{}: no {}", guarantee.name(), guarantee.chance()),
+        let gaps = self.listed().into_iter().filter_map(|guarantee| {
+            let gap = self.gap(guarantee)?;
+            Some(format!("{}: {gap}", guarantee.name()))
         });
-        self.omissions.iter().cloned().chain(idle).collect()
+        self.omissions.iter().cloned().chain(gaps).collect()
+    }
+
+    /// Says why a guarantee was not checked, or for which rows.
+    fn gap(&self, guarantee: Guarantee) -> Option<String> {
+        let missing = self.missing_fields.in_words(guarantee);
+        if self.is_checked(guarantee) {
+            return missing.filter(|_| self.breaches.get(&guarantee) != Some(&Status::Violated));
+        }
+
+        // If fields are missing, there may have been chances that could not be counted.
+        Some(match (self.explanations.get(&guarantee), missing) {
+            (Some(why), Some(missing)) => format!("{missing}; {why}"),
+            (Some(why), None) => why.clone(),
+            (None, Some(missing)) => missing,
+            (None, None) => format!("no {}", guarantee.chance()),
+        })
     }
 }
 
@@ -143,5 +190,3 @@ impl Serialize for Coverage {
 
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod violations;

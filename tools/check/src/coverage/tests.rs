@@ -26,7 +26,9 @@ fn chances(guarantee: Guarantee, rows: &[(u64, &str)]) -> u64 {
 
     let count =
         findings.coverage().checked().find(|(other, _)| *other == guarantee).map_or(0, |(_, count)| count);
-    let is_named = findings.coverage().not_checked().iter().any(|what| what.starts_with(guarantee.name()));
+    let mut coverage = findings.coverage().clone();
+    coverage.ignore_missing_fields();
+    let is_named = coverage.not_checked().iter().any(|what| what.starts_with(guarantee.name()));
     assert_eq!(is_named, count == 0, "{findings:?}");
     count
 }

@@ -47,7 +47,7 @@ pub struct History {
 }
 
 /// Metadata about a run. This is the first line of a history file. All fields except the version are
-/// optional; checks that need a missing field are skipped.
+/// optional.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct About {

@@ -43,6 +43,8 @@ pub(super) struct Observations<'a> {
     pub missing: Vec<Missing<'a>>,
     /// Linearizable reads that found one of the lease's keys.
     pub found: Vec<&'a Operation>,
+    /// The number of times that a key was missing, but no revision shows whether it had been attached by then.
+    pub unordered: usize,
 }
 
 /// The lease that a key is attached to.
@@ -166,14 +168,21 @@ impl<'a> Keys<'a> {
         if !is_found && is_after_attachment {
             let missing = Missing { key, at: operation.ret, operation: Some(operation.index), revision: 0 };
             self.by_lease.entry(lease).or_default().missing.push(missing);
+        } else if !is_found && (read == 0 || written == 0) && operation.ret > attached.call {
+            self.by_lease.entry(lease).or_default().unordered += 1;
         }
     }
 
     fn add_deletion(&mut self, missing: Missing<'a>) {
         let Some(attachment) = self.attachments.get(missing.key) else { return };
         let attached = attachment.attached.map_or(0, Operation::revision);
-        if let Some(lease) = attachment.lease.filter(|_| attached > 0 && missing.revision > attached) {
-            self.by_lease.entry(lease).or_default().missing.push(missing);
+        let Some(lease) = attachment.lease else { return };
+
+        let observations = self.by_lease.entry(lease).or_default();
+        if attached == 0 {
+            observations.unordered += 1;
+        } else if missing.revision > attached {
+            observations.missing.push(missing);
         }
     }
 }

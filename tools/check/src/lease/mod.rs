@@ -56,6 +56,9 @@ pub fn check(history: &History, findings: &mut Findings) {
         }
 
         let observations = keys.observations(id);
+        let by_absence = [Guarantee::LeaseLifetime, Guarantee::LeaseEnd, Guarantee::LeaseKeys];
+        promises.lacks(&by_absence, observations.unordered, "observation of a missing key", "revision");
+
         let mut check = Check { history, id, lease, observations, promises: &mut promises };
         check.not_early();
         check.not_revived();
@@ -73,6 +76,10 @@ fn lease_of(action: &Action) -> Option<u64> {
         }
         _ => None,
     }
+}
+
+fn lacks_term(operation: &Operation) -> bool {
+    operation.seen.is_none_or(|seen| seen.term == 0)
 }
 
 fn seconds(time: Nanos) -> String {
@@ -209,9 +216,12 @@ impl Check<'_, '_, '_> {
         let Some(&(last, ttl)) = last else { return };
 
         // Without a term, an election that delayed the expiry would go unnoticed.
-        if last.seen.is_none_or(|seen| seen.term == 0) {
+        if lacks_term(last) {
+            let is_observed = !self.observations.found.is_empty() || !self.observations.missing.is_empty();
+            self.promises.lacks(&[Guarantee::LeaseExpiry], usize::from(is_observed), "lease", "term");
             return;
         }
+        self.count_unjudged_reads(last.ret.saturating_add(ttl).saturating_add(LATE_MAX));
 
         // The leader's clock may be slow by as much as it may be fast.
         let longest = ttl.saturating_add(ttl - self.shortest(ttl));
@@ -236,6 +246,21 @@ impl Check<'_, '_, '_> {
         // A wrong clock excuses only the time that was counted, and no fault falls into that.
         let operations = vec![last.index, read.index];
         self.promises.broken("not-late", Broken { anomaly: "lease-late", why, operations, clock: None });
+    }
+
+    /// Records the reads that found a key after `due`, but that a missing field keeps from proving the lease late.
+    fn count_unjudged_reads(&mut self, due: Nanos) {
+        for read in self.observations.found.iter().filter(|read| read.call > due) {
+            let in_endless_fault =
+                self.history.faults.iter().any(|fault| fault.to.is_none() && fault.from <= read.ret);
+            self.promises.lacks(&[Guarantee::LeaseExpiry], usize::from(lacks_term(read)), "read", "term");
+            self.promises.lacks(
+                &[Guarantee::LeaseExpiry],
+                usize::from(in_endless_fault),
+                "read after a fault",
+                "to",
+            );
+        }
     }
 
     /// Checks that no read found a key of the lease after its revocation was acknowledged.

@@ -9,6 +9,7 @@ use quorate_types::Level;
 use super::{Breach, Judge, WRITE, is_measured, level, promise};
 use crate::{
     acked::Known,
+    coverage::Guarantee,
     effect::{self, Effect},
     history::Operation,
 };
@@ -40,6 +41,7 @@ fn check_session<'a>(judge: &mut Judge<'a, '_>, operations: &[&'a Operation]) {
         let known = |known: Option<Known<'a>>| known.filter(|(_, by)| by.ret <= operation.call);
 
         if is_measured(operation) {
+            check_min_revision(judge, operation, [known(session.written), known(session.read)]);
             check_read(judge, operation, known(session.written), "read-your-writes");
             check_read(judge, operation, known(session.read), "monotonic-reads");
             session.read = highest(session.read, operation);
@@ -53,6 +55,37 @@ fn check_session<'a>(judge: &mut Judge<'a, '_>, operations: &[&'a Operation]) {
 
 fn highest<'a>(known: Option<Known<'a>>, operation: &'a Operation) -> Option<Known<'a>> {
     known.into_iter().chain([(operation.revision(), operation)]).max_by_key(|(revision, _)| *revision)
+}
+
+/// Checks that a `session` read returns at least the revision that it asked for. This needs no other row, so it also works
+/// if the history does not show where the session learned that revision.
+fn check_min_revision<'a>(judge: &mut Judge<'a, '_>, read: &'a Operation, known: [Option<Known<'a>>; 2]) {
+    let Some(Level::Session { min_revision }) = read.level else { return };
+    let mut missed =
+        known.into_iter().flatten().map(|(known, _)| known).filter(|known| *known > read.revision());
+
+    if min_revision == 0 {
+        let count = usize::from(missed.next().is_some());
+        judge.findings.coverage.lacks(&[Guarantee::SessionReads], count, "read", "min_revision");
+        return;
+    }
+
+    // `check_read` reports the read with a better witness if its session has seen the revision.
+    if read.revision() >= min_revision || missed.any(|known| known <= min_revision) {
+        return;
+    }
+
+    let (level, guarantee) = (level(read), "read-your-writes");
+    let why = format!(
+        "the read returned revision {}, although it asked for at least {min_revision}",
+        read.revision()
+    );
+    let anomaly = Some("missed-own-write");
+    judge.count(level, guarantee, true);
+    judge.breach(
+        Breach { level, guarantee, anomaly, operation: read, why, others: vec![], missed: None },
+        true,
+    );
 }
 
 /// Checks that a read returns at least the highest revision that its session has written or read.
@@ -126,6 +159,7 @@ pub fn check_members(judge: &mut Judge<'_, '_>) {
     order.sort_by_key(|operation| (operation.call, operation.ret, operation.index));
 
     let mut last: HashMap<(u64, u64), Known<'_>> = HashMap::new();
+    let mut last_of_member: HashMap<u64, Known<'_>> = HashMap::new();
     for read in order {
         let Some(node) = read.seen.map(|seen| seen.node).filter(|node| *node > 0) else { continue };
 
@@ -138,7 +172,23 @@ pub fn check_members(judge: &mut Judge<'_, '_>) {
         if read.revision() >= entry.0 {
             *entry = (read.revision(), read);
         }
+
+        let (revision, by) = last_of_member.entry(node).or_insert((read.revision(), read));
+        if read.revision() >= *revision {
+            (*revision, *by) = (read.revision(), read);
+        } else if read.level == Some(Level::Eventual) && may_share_session(by, read) {
+            judge.findings.coverage.lacks(&[Guarantee::EventualReads], 1, "read", "session");
+        }
     }
+}
+
+/// Returns whether two consecutive operations seem to be in different sessions only because one names none. Its session
+/// is then its process.
+fn may_share_session(earlier: &Operation, later: &Operation) -> bool {
+    let is_unnamed = |operation: &Operation| operation.session == operation.process;
+    earlier.ret <= later.call
+        && earlier.session != later.session
+        && (is_unnamed(earlier) || is_unnamed(later))
 }
 
 fn check_member<'a>(judge: &mut Judge<'a, '_>, read: &'a Operation, known: Option<Known<'a>>) {

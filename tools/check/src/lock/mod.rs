@@ -8,15 +8,13 @@
 //!
 //! If a grant does not say how long it is valid (`sure_until`), only its token is checked. Locks
 //! without any tokens are checked separately ([`mutex`]). The order of waiters is checked only if the history has
-//! revisions ([`queue`]).
+//! revisions ([`queue`]). Guarded writes are judged with or without them ([`fencing`]).
 
+mod fencing;
 mod mutex;
 mod queue;
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    ops::Bound,
-};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::{
     Findings,
@@ -51,11 +49,8 @@ pub fn check(history: &History, job: &Job, findings: &mut Findings) {
         let mut holds = lock.holds();
 
         check_tokens(name, &holds, &mut promises);
-        check_fencing(name, &lock, &mut promises);
-        if has_revisions {
-            check_late_writes(name, &lock, &holds, &mut promises);
-        }
-        check_guards(name, &lock, &holds, &mut promises);
+        fencing::check(name, &lock, &holds, &mut promises);
+        count_missing_fields(&lock, &holds, has_revisions, &mut promises);
 
         // The remaining checks compare periods, so they need holds with a known end.
         holds.retain(|hold| hold.end.is_some());
@@ -64,10 +59,38 @@ pub fn check(history: &History, job: &Job, findings: &mut Findings) {
         promises.chances(Guarantee::MutualExclusion, queue::contested(periods, &lock.requested));
 
         // This relies on `check_exclusion`, which has sorted the holds by the time of their grants.
-        if has_revisions {
-            queue::check_order(name, &holds, &mut promises);
-        }
+        queue::check_order(name, &holds, has_revisions, &mut promises);
     }
+}
+
+/// Records the grants and renewals that lack a field which the checks need.
+fn count_missing_fields(lock: &Lock, holds: &[Hold], has_revisions: bool, promises: &mut Promises) {
+    let endless = holds.iter().filter(|hold| hold.end.is_none()).count();
+    let open_renewals = lock.renewed.iter().filter(|renewal| sure_until(renewal).is_none()).count();
+    let tokenless = holds.iter().filter(|hold| hold.token.is_none()).count();
+
+    promises.lacks(&[Guarantee::MutualExclusion], endless, "grant", "sure_until");
+    promises.lacks(&[Guarantee::MutualExclusion], open_renewals, "renewal", "sure_until");
+    promises.lacks(&[Guarantee::Tokens], tokenless, "grant", "token");
+    if !lock.guarded.is_empty() {
+        promises.lacks(&[Guarantee::Fencing], tokenless, "grant", "token");
+    }
+    if has_revisions {
+        promises.lacks(&[Guarantee::WaiterOrder], endless, "grant", "sure_until");
+        promises.lacks(&[Guarantee::WaiterOrder], tokenless, "grant", "token");
+    }
+
+    // Without its token, a hold gets no renewals, and may get another holder's release. It then seems to end early.
+    let may_be_longer = |hold: &&Hold| {
+        let is_foreign = |release: &Operation| release.session != hold.acquired.session;
+        hold.token.is_none() && (!lock.renewed.is_empty() || hold.released.is_some_and(is_foreign))
+    };
+    promises.lacks(
+        &[Guarantee::MutualExclusion],
+        holds.iter().filter(may_be_longer).count(),
+        "grant",
+        "token",
+    );
 }
 
 fn lock_of(action: &Action) -> Option<&str> {
@@ -102,6 +125,8 @@ struct Hold<'a> {
     end: Option<Nanos>,
     /// The acquisition or renewal with the latest `sure_until`.
     by: &'a Operation,
+    /// Whether a renewal lacks `sure_until`, so that the period may have been longer.
+    has_open_renewal: bool,
 }
 
 impl<'a> Lock<'a> {
@@ -129,27 +154,38 @@ impl<'a> Lock<'a> {
             }
         }
 
-        self.acquired.iter().map(|acquired| self.hold(acquired, &renewed)).collect()
+        let open = self.renewed.iter().filter(|renewal| sure_until(renewal).is_none());
+        let open: HashSet<u64> = open.filter_map(|renewal| token(renewal)).collect();
+        let granted: HashSet<u64> = self.acquired.iter().filter_map(|grant| token(grant)).collect();
+
+        let mut holds = Vec::with_capacity(self.acquired.len());
+        for acquired in &self.acquired {
+            let token = token(acquired);
+            let released = self.release_of(acquired, &granted);
+            let renewal = token.and_then(|token| renewed.get(&token).copied());
+            let by = renewal.filter(|renewal| sure_until(renewal) > sure_until(acquired)).unwrap_or(acquired);
+
+            // A client that releases the lock stops relying on it, even if the release fails.
+            let end = sure_until(by).map(|end| released.map_or(end, |released| end.min(released.call)));
+            let has_open_renewal = token.is_some_and(|token| open.contains(&token));
+            holds.push(Hold { acquired, token, released, end, by, has_open_renewal });
+        }
+        holds
     }
 
-    fn hold(&self, acquired: &'a Operation, renewed: &HashMap<u64, &'a Operation>) -> Hold<'a> {
-        let Action::Acquire { token, sure_until: until, .. } = acquired.action else {
-            return Hold { acquired, token: None, released: None, end: None, by: acquired };
-        };
+    /// Returns the first attempt to release a grant. `granted` has the tokens of all grants.
+    fn release_of(&self, acquired: &Operation, granted: &HashSet<u64>) -> Option<&'a Operation> {
+        if let Some(own) = token(acquired) {
+            return self.released.iter().copied().find(|release| token(release) == Some(own));
+        }
 
-        let mine = |release: &&&Operation| match release.action {
-            Action::Release { token: released, .. } => Some(released) == token,
-            _ => false,
-        };
-        let released = self.released.iter().find(mine).copied();
-
-        let renewal = token.and_then(|token| renewed.get(&token).copied());
-        let renewal = renewal.filter(|renewal| sure_until(renewal) > until);
-        let by = renewal.unwrap_or(acquired);
-
-        // A client that releases the lock stops relying on it, even if the release fails.
-        let end = sure_until(by).map(|end| released.map_or(end, |released| end.min(released.call)));
-        Hold { acquired, token, released, end, by }
+        // Without a token, it is the session's next release, or else the next one that belongs to no other grant.
+        let later = &self.released[self.released.partition_point(|release| release.call < acquired.ret)..];
+        let mut candidates = later
+            .iter()
+            .copied()
+            .filter(|release| token(release).is_none_or(|token| !granted.contains(&token)));
+        candidates.clone().find(|release| release.session == acquired.session).or_else(|| candidates.next())
     }
 }
 
@@ -157,6 +193,14 @@ impl<'a> Lock<'a> {
 /// holds gets the same token.
 fn is_same(one: &Hold, other: &Hold) -> bool {
     one.token.is_some() && one.token == other.token
+}
+
+fn token(operation: &Operation) -> Option<u64> {
+    match operation.action {
+        Action::Acquire { token, .. } => token,
+        Action::Renew { token, .. } | Action::Release { token, .. } => Some(token),
+        _ => None,
+    }
 }
 
 fn sure_until(operation: &Operation) -> Option<Nanos> {
@@ -253,114 +297,6 @@ fn check_tokens(name: &str, holds: &[Hold], promises: &mut Promises) {
 
 fn broken(anomaly: &'static str, why: String, operations: Vec<u64>) -> Broken {
     Broken { anomaly, why, operations, clock: None }
-}
-
-/// Checks that the tokens of applied guarded writes never decrease, in revision order.
-fn check_fencing(name: &str, lock: &Lock, promises: &mut Promises) {
-    let mut done: Vec<(&Operation, u64)> = vec![];
-    for operation in &lock.guarded {
-        if let Action::Guarded { token, done: Some(true), .. } = operation.action
-            && operation.revision() > 0
-        {
-            done.push((operation, token));
-        }
-    }
-
-    done.sort_by_key(|(operation, _)| operation.revision());
-    promises.checked("fencing", done.len() as u64);
-
-    let mut highest: Option<(&Operation, u64)> = None;
-    for (operation, token) in done {
-        match highest {
-            Some((before, higher)) if higher > token => {
-                let why = format!(
-                    "operation {} wrote with token {token} for {name} at revision {}, but operation {} had \
-                     already written with token {higher} at revision {}",
-                    operation.index,
-                    operation.revision(),
-                    before.index,
-                    before.revision()
-                );
-                let operations = vec![before.index, operation.index];
-                promises.broken("fencing", broken("stale-token-write", why, operations));
-            }
-            _ => highest = Some((operation, token)),
-        }
-    }
-}
-
-/// Checks that guarded writes were refused if they began after a later holder had been granted the lock.
-fn check_late_writes(name: &str, lock: &Lock, holds: &[Hold], promises: &mut Promises) {
-    let grants: BTreeMap<u64, &Operation> =
-        holds.iter().filter_map(|hold| Some((hold.token?, hold.acquired))).collect();
-
-    // This lists the guarantee in the report, even if no write tests it.
-    promises.chances(Guarantee::Fencing, 0);
-    for write in &lock.guarded {
-        let Action::Guarded { token, done: Some(done), .. } = write.action else { continue };
-
-        // The store must refuse a token once the next one has been granted.
-        let next = grants.range((Bound::Excluded(token), Bound::Unbounded)).next();
-        let Some((higher, grant)) = next.filter(|(_, grant)| grant.ret < write.call) else { continue };
-        promises.chances(Guarantee::Fencing, 1);
-
-        // If the later holder has written already, `check_fencing` reports this write.
-        let is_earlier_write = |other: &&Operation| {
-            matches!(other.action, Action::Guarded { token: other, done: Some(true), .. } if other > token)
-                && (1..write.revision()).contains(&other.revision())
-        };
-        if done && !lock.guarded.iter().any(is_earlier_write) {
-            let why = format!(
-                "operation {} wrote with token {token} for {name} after operation {} got token {higher}",
-                write.index, grant.index
-            );
-            promises.broken("fencing", broken("stale-token-write", why, vec![grant.index, write.index]));
-        }
-    }
-}
-
-/// Checks that guarded writes were applied while the client held the lock, and not after its
-/// release.
-fn check_guards(name: &str, lock: &Lock, holds: &[Hold], promises: &mut Promises) {
-    let by_token: HashMap<u64, &Hold> = holds.iter().filter_map(|hold| Some((hold.token?, hold))).collect();
-    for operation in &lock.guarded {
-        let Action::Guarded { token, done: Some(done), .. } = operation.action else { continue };
-        let Some(hold) = by_token.get(&token) else { continue };
-        let index = operation.index;
-        let acquired = hold.acquired;
-
-        // A release with an unknown outcome may not have happened, so only an acknowledged one ends the token.
-        let released = hold.released.filter(|released| released.is_ok() && comes_after(operation, released));
-        if let Some(released) = released.filter(|_| done) {
-            let why = format!(
-                "operation {index} wrote with token {token} for {name} after operation {} released the lock",
-                released.index
-            );
-            let operations = vec![acquired.index, released.index, index];
-            promises.broken("fencing", broken("guard-after-release", why, operations));
-        }
-
-        // Only a write that lies wholly within the hold is sure to find the token valid.
-        let Some(end) = hold.end.filter(|end| acquired.ret <= operation.call && operation.ret <= *end) else {
-            continue;
-        };
-        promises.checked("held-while-sure", 1);
-        if !done {
-            let why = format!(
-                "operation {index} was refused, although token {token} for {name} was valid until {:.3} s",
-                end as f64 / 1e9
-            );
-            let operations = vec![acquired.index, hold.by.index, index];
-            let clock = Some((acquired.call, end));
-            promises.broken("held-while-sure", Broken { anomaly: "lock-lost-early", why, operations, clock });
-        }
-    }
-}
-
-/// Returns whether an operation took effect after another, judged by time or by revision.
-fn comes_after(operation: &Operation, before: &Operation) -> bool {
-    let (later, earlier) = (operation.revision(), before.revision());
-    operation.call > before.ret || later > 0 && earlier > 0 && later > earlier
 }
 
 #[cfg(test)]

@@ -14,13 +14,15 @@ use crate::{
 };
 
 /// Checks that no holder has a lower token than the one before it. `holds` is ordered by the time of the grant.
-pub fn check_order(name: &str, holds: &[Hold], promises: &mut Promises) {
+pub fn check_order(name: &str, holds: &[Hold], has_revisions: bool, promises: &mut Promises) {
     // A grant that had run out on arrival says nothing about when it was made.
     let is_certain = |hold: &&Hold| hold.token.is_some() && hold.end > Some(hold.acquired.ret);
     let holds: Vec<&Hold> = holds.iter().filter(is_certain).collect();
 
-    promises.chances(Guarantee::WaiterOrder, 0);
-    promises.checked("waiter-order", holds.len().saturating_sub(1) as u64);
+    if has_revisions {
+        promises.chances(Guarantee::WaiterOrder, 0);
+        promises.checked("waiter-order", holds.len().saturating_sub(1) as u64);
+    }
 
     for pair in holds.windows(2) {
         let (first, second) = (pair[0].acquired, pair[1].acquired);
@@ -31,6 +33,11 @@ pub fn check_order(name: &str, holds: &[Hold], promises: &mut Promises) {
             && lower < higher
             && is_next
         {
+            if !has_revisions {
+                promises.lacks(&[Guarantee::WaiterOrder], 1, "grant", "revision");
+                continue;
+            }
+
             let why = format!(
                 "operation {} got {name} with token {higher} before operation {}, which had joined the queue earlier, \
                  with token {lower}",

@@ -9,6 +9,7 @@ mod brute;
 mod compare;
 mod documented;
 mod forms;
+mod guarantees;
 mod headlines;
 mod initial;
 mod known;

@@ -1,11 +1,10 @@
-//! The tier `client`. The checker needs revisions to find a repeated write or a missing guard, and the answers of
-//! the user's clients have none. These checks use the keys' final versions and real time instead.
+//! The tier `client`. The checker needs revisions to find a repeated write, and the answers of the user's clients have
+//! none. This tier uses the keys' final versions instead, and also checks that the clients and servers kept answering.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use quorate_check::{
     Findings, History, Verdict,
-    coverage::Guarantee,
     history::{Action, Nanos, Operation, Outcome},
     servers::Condition,
     verdict::Violation,
@@ -26,11 +25,6 @@ pub(super) fn check(history: &History, fleet: &Fleet, findings: &mut Findings) {
     }
     check_silent_servers(history, fleet, findings);
     check_versions(history, findings);
-    let late_writes = check_guards(history, findings);
-    if fleet.store.is_none() {
-        // In other runs, only the locks that the run has moved itself count, which is the harder test.
-        findings.coverage_mut().add(Guarantee::Fencing, late_writes);
-    }
 
     let isolation = findings.isolation().clone();
     causes::explain(history, fleet, &isolation, &mut findings.violations);
@@ -146,36 +140,4 @@ fn excess(key: &str, version: u64, writes: &[&Operation], read: &Operation) -> O
             Some(violation("applied-twice", why, operations))
         }
     }
-}
-
-/// Reports guarded writes that were applied although the lock had passed to another client before they began.
-/// Returns how many writes came that late, whether or not they were applied.
-fn check_guards(history: &History, findings: &mut Findings) -> u64 {
-    let mut late_writes = 0;
-    let mut grants: HashMap<&str, BTreeMap<u64, &Operation>> = HashMap::new();
-
-    for operation in &history.operations {
-        match &operation.action {
-            Action::Acquire { lock, token: Some(token), .. } => {
-                grants.entry(lock).or_default().entry(*token).or_insert(operation);
-            }
-            Action::Guarded { lock, token, done: Some(done), .. } => {
-                // Without revisions, only a grant that was answered before the write began is known to precede it.
-                let mut later = grants.entry(lock).or_default().range(token..);
-                let moved = later.find(|(other, grant)| *other > token && grant.ret < operation.call);
-                late_writes += u64::from(moved.is_some());
-
-                if let Some((higher, grant)) = moved.filter(|_| *done) {
-                    let why = format!(
-                        "operation {} wrote with token {token} for {lock} after operation {} got token {higher}",
-                        operation.index, grant.index
-                    );
-                    let operations = vec![grant.index, operation.index];
-                    findings.violated(violation("stale-token-write", why, operations));
-                }
-            }
-            _ => {}
-        }
-    }
-    late_writes
 }

@@ -163,6 +163,9 @@ fn list_workloads(coverage: &mut Coverage, options: &Options) {
 
 /// Removes what a test of the user's client does not vouch for, although the history seems to cover it.
 fn restrict_to_client(coverage: &mut Coverage, options: &Options) {
+    // The protocol has no place for revisions or deadlines. The run makes up for them with requests of its own.
+    coverage.ignore_missing_fields();
+
     // The run's own leases are never left to expire, and the protocol does not require a fair lock.
     let mut removed = vec![Guarantee::LeaseExpiry, Guarantee::WaiterOrder];
     if options.parts == [Part::Lock] {
