@@ -116,6 +116,7 @@ async fn every_open_member_must_declare_the_network_trusted() {
     assert_eq!(run(&cluster, 1, "health").expect(0).stdout, "healthy: 3 of 3 members are ready\n");
 }
 
+#[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_hangs_or_is_down_does_not_block_it_and_stops_when_it_learns_of_it() {
     let mut cluster = start(&[3], &[]).await;
