@@ -139,12 +139,15 @@ test("line endings survive undo, redo, moved lines, a drop and a phone's keyboar
   const { open, save, paste, type, select, field } = await editor(page, start, cluster);
   const press = (/** @type {string} */ keys) => page.keyboard.press(`ControlOrMeta+${keys}`);
 
-  for (const { keys, expected } of [{ keys: ["Z"], expected: "a\r\nb\r" }, { keys: ["Z", "Shift+Z"], expected: "a\nb\n" }]) {
-    await open("a\r\nb\r");
-    await paste({ from: 0, to: 4, text: "a\nb\n" });
-    for (const key of keys) await press(key);
-    expect(String(await save())).toBe(expected);
-  }
+  await open("a\r\nb\r");
+  await paste({ from: 0, to: 4, text: "a\nb\n" });
+  await press("Z");
+  expect(String(await save())).toBe("a\r\nb\r");
+
+  await open("a\r\nb");
+  await paste({ from: 1, to: 1, text: "x\ry" });
+  for (const keys of ["Z", "Shift+Z"]) await press(keys);
+  expect(String(await save())).toBe("ax\ry\r\nb");
 
   await open("a\r\nb\rc\n");
   await select(0, 4);

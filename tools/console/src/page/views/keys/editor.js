@@ -12,8 +12,8 @@ import { valueBox } from "./value.js";
 /** @typedef {import("./submit.js").Edit} Edit */
 /** @typedef {{key: string, now: import("./detail.js").Snapshot}} Base A key as the user saw it. */
 
-const SAVE = { doing: "Saving", done: "Saved" };
-const DELETE = { doing: "Deleting", done: "Deleted" };
+const SAVE = { doing: "Saving", done: "Saved", subject: "Your change to" };
+const DELETE = { doing: "Deleting", done: "Deleted", subject: "Your deletion of" };
 
 /**
  * A form that writes a value. Without a base, it asks for the name of a new key.

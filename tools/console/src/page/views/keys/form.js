@@ -20,7 +20,7 @@ import { Submitter } from "./submit.js";
  * @property {HTMLElement} submit
  * @property {HTMLElement} [other] Another button.
  * @property {string | HTMLElement} condition
- * @property {{doing: string, done: string}} verb
+ * @property {import("./outcomes.js").Verb} verb
  * @property {() => Edit} edit
  * @property {Typed} [typed] Only for a form with text. Any other gives way to its key if the key has changed.
  */
@@ -79,7 +79,7 @@ export class Form {
 
   async send() {
     const edit = this.parts.edit();
-    const report = new Report(this.parts.verb.doing, edit.key);
+    const report = new Report(this.parts.verb, edit.key);
     this.setBusy(true);
     fill(this.outcome);
 

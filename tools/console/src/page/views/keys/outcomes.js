@@ -4,6 +4,8 @@ import { bytes } from "../../lib/bytes.js";
 import { el, fill } from "../../lib/dom.js";
 import { button, href, keyLink, notice } from "../parts.js";
 
+/** @typedef {{doing: string, done: string, subject: string}} Verb The words for a kind of write. */
+
 /**
  * A form whose text was not saved, or maybe not.
  * @typedef {object} Draft
@@ -30,10 +32,11 @@ export class Report {
   draft;
 
   /**
-   * @param {string} doing Such as "Saving".
+   * @param {Verb} verb
    * @param {string} key
    */
-  constructor(doing, key) {
+  constructor({ doing, subject }, key) {
+    this.subject = subject;
     this.key = key;
     list.append(fill(this.element, notice("", `${doing}…`, bytes(key))));
     unsettled.add(this);
@@ -51,7 +54,7 @@ export class Report {
     const back = draft && el("a", { href: href("keys", { key: draft.key, draft: this.id }) }, "Return to your text");
     const dismiss = button(draft ? "Discard your text" : "Dismiss", () => this.remove(), "link");
     this.element.className = "";
-    fill(this.element, el("header", {}, keyLink(this.key), back, dismiss), outcome);
+    fill(this.element, el("header", {}, this.subject, keyLink(this.key), back, dismiss), outcome);
     list.scrollTop = this.element.offsetTop;
   }
 
