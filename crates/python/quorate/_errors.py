@@ -24,7 +24,7 @@ class Error(Exception):
     reason: str = ""
     """A stable name for the cause, such as `no_leader`."""
     retryable: bool = False
-    """Whether it is safe to send the same request again, and that might succeed. It is false once a `Node` has ended."""
+    """Whether it is safe to send the same request again, and that might succeed. False once a `Node` has ended."""
     start_cause: StartCause | None = None
     """Why `Node.start` has failed. It is None for the errors of other calls."""
     limit: int | None = None
