@@ -428,7 +428,8 @@ def test_a_node_that_has_ended_names_the_cause_and_a_client_moves_on(replicas, e
     def names_cause(name, error):
         if name == "Stream.next" and end is close:
             return isinstance(error, StopIteration | StopAsyncIteration)
-        return cause in str(error) and not getattr(error, "retryable", False)
+        # A worker reaches a shared member through a client, whose own errors can be retryable.
+        return cause in str(error) and (is_shared or not getattr(error, "retryable", False))
 
     expect(only(waits, of_node=True), names_cause)
     cells = begin(callers, REQUESTS | PATIENT | LEADERLESS)
