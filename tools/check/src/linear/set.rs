@@ -192,9 +192,13 @@ impl<'a, 'b> Elements<'a, 'b> {
 
         if findings.isolation.has_lax_set() {
             let is_sought = |element: &&Element<'_>| element.writer.is_ok() && element.is_at_end.is_some();
-            findings
-                .coverage
-                .add(Guarantee::Retention, self.by_key.values().filter(is_sought).count() as u64);
+            let sought = self.by_key.values().filter(is_sought).count();
+            findings.coverage.add(Guarantee::Retention, sought as u64);
+
+            // Only `part` tells a final read from a stale one.
+            let is_unsought = |element: &&Element<'_>| element.writer.is_ok() && element.is_at_end.is_none();
+            let unsought = self.by_key.values().filter(is_unsought).count();
+            findings.coverage.lacks(&[Guarantee::Retention], unsought, "element with only reads", "part");
         }
     }
 

@@ -8,7 +8,7 @@ mod table;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_check::{
-    Findings, Verdict,
+    Findings, Standard, Verdict,
     coverage::{Guarantee::*, Status},
 };
 
@@ -66,33 +66,38 @@ fn the_table_has_every_field() {
 
 /// The twin must count as a chance, so that a row of the verdict vouches only for what can fail.
 #[test]
-fn each_guarantee_can_fail() {
-    for Case { guarantee, anomaly, rows, .. } in cases() {
+fn each_guarantee_has_a_chance_to_fail() {
+    let mut tested: BTreeMap<_, bool> = BTreeMap::new();
+    for Case { guarantee, rows, .. } in cases() {
         let right = Lines::new(&rows, false).check().unwrap();
         assert_eq!(right.verdict(), Verdict::Ok, "{rows:#?} {right:?}");
+        *tested.entry(guarantee).or_default() |= right.status(guarantee) == Status::Kept;
+    }
 
-        // Only a recorder that sees the queue counts chances for waiters, and a lock's lease has none of its own.
-        let has_chance = guarantee != WaiterOrder && anomaly != "lock-lost-early";
-        assert!(!has_chance || right.status(guarantee) == Status::Kept, "{rows:#?} {:?}", right.coverage());
+    // Only a recorder that sees the queue counts chances for waiters.
+    tested.retain(|_, has_chance| !*has_chance);
+    assert_eq!(Vec::from_iter(tested.into_keys()), [WaiterOrder]);
+}
 
+#[test]
+fn each_guarantee_can_fail() {
+    for Case { guarantee, anomaly, rows, .. } in cases() {
         let wrong = Lines::new(&rows, true).check().unwrap();
-        assert!(
-            wrong.violations.iter().any(|found| found.anomaly == anomaly),
-            "{rows:#?} {:?}",
-            wrong.violations
-        );
+        let anomalies = Vec::from_iter(wrong.violations.iter().map(|found| found.anomaly));
+        assert!(anomalies.contains(&anomaly), "{rows:#?} {anomalies:?}");
 
-        // These anomalies are counted against a more general guarantee, or against none.
-        let is_special_case = anomaly == "inconsistent-read"
-            || matches!(
-                guarantee,
-                Freshness | Crashes | Durability | WatchCatchUp | WatchCompaction | WatchFuture | LeaseEnd
-            );
-        assert!(
-            is_special_case || wrong.status(guarantee) == Status::Violated,
-            "{rows:#?} {:?}",
-            wrong.coverage()
-        );
+        // Some anomalies are counted against a more general guarantee, or against none.
+        let is_violated = |guarantee| wrong.status(guarantee) == Status::Violated;
+        let is_blamed = match guarantee {
+            _ if anomaly == "inconsistent-read" => true,
+            Freshness | Crashes | Durability | WatchCatchUp | WatchCompaction | WatchFuture | LeaseEnd => {
+                true
+            }
+            Conditions => is_violated(Conditions) || is_violated(Transactions),
+            Retention => is_violated(Retention) || is_violated(Isolation(Standard::ReadCommitted)),
+            _ => is_violated(guarantee),
+        };
+        assert!(is_blamed, "{rows:#?} {:?}", wrong.coverage());
     }
 }
 

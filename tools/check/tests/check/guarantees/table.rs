@@ -101,6 +101,8 @@ fn writes() -> Vec<Case> {
     let read = "2 'f':'read','key':'a','found':<{'value':'1'}|null>";
 
     let weak = "first 'standard':'read-committed'";
+    let add = "1 'f':'write','key':'set/1','value':'1'";
+    let final_read = "2 'f':'range','prefix':'set/','part':'last','pairs':[<{'key':'set/1','value':'1'}|>]";
     let append =
         |element| format!("1 'f':'txn','done':true,'steps':[{{'append':'a','element':'{element}'}}]");
     let list = |who, fields, elements| {
@@ -122,6 +124,7 @@ fn writes() -> Vec<Case> {
         case(AtMostOnce, "applied-twice", &[WRITE_1, retried, read_again]),
         case(Crashes, "lost-write", &[write, "fault 'kind':'kill'", read]),
         case(Durability, "lost-write", &[write, "fault 'kind':'kill-all','what':'power-cut'", read]),
+        case(Retention, "lost-write", &[weak, add, final_read]),
         case(Retention, "lost-write", &[weak, &append(1), &list(2, last, "<'1'|>")]),
         case(
             Isolation(quorate_check::Standard::Serializability),
