@@ -67,7 +67,6 @@ impl Node {
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         Box::pin(async move {
             unattended::await_all(config.shutdown_timeout).await;
-            quorate_node::warn_about_plaintext(&config.clone().with_plain_addresses());
             let _on_drop = link.abandoned.clone().drop_guard();
             let starting = quorate_node::Node::start_with(access, Arc::new(Disks), Env::real(), config, link);
             // A member that has started, but that nobody waits for, shuts down again.

@@ -258,12 +258,13 @@ fn acceptor(config: &Config) -> Result<Option<Arc<Acceptor>>, ServerError> {
 /// Logs "started" immediately, and "ready" once the member is ready.
 fn announce(node: &Node, clients: Option<SocketAddr>) -> AbortOnDropHandle<()> {
     let (member, mut ready) = (node.config().id, node.readiness());
-    let peers = node.inner.bound_peer_address().map_or("closed".to_owned(), |address| address.to_string());
-    tracing::info!(member, clients = clients.map(tracing::field::display), peers, "started");
+    let node = node.inner.clone();
+    let peers = move || node.bound_peer_address().map_or("closed".to_owned(), |address| address.to_string());
+    tracing::info!(member, clients = clients.map(tracing::field::display), peers = peers(), "started");
 
     AbortOnDropHandle::new(tokio::spawn(async move {
         if ready.wait_for(|ready| *ready).await.is_ok() {
-            tracing::info!(member, clients = clients.map(tracing::field::display), peers, "ready");
+            tracing::info!(member, clients = clients.map(tracing::field::display), peers = peers(), "ready");
         }
     }))
 }

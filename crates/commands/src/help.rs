@@ -450,7 +450,7 @@ password of --user comes from --password-file, from QUORATE_PASSWORD, or from th
 saves each command its own login, but is not renewed.
 
 `enable` fails unless the user root has a password, or your certificate names a user with the role root. It also \
-fails if peer traffic goes beyond loopback without TLS, unless the members run with --peer-network-trusted.
+fails if the traffic between several members goes beyond loopback without TLS, unless they run with --peer-network-trusted.
 
 Examples:
   quorate user add root && quorate auth enable

@@ -143,7 +143,6 @@ pub use self::data_dir::settings::admit;
 pub use self::data_dir::stores::{Disks, FreeSpace, Stores};
 pub use self::embedded::Embedded;
 pub use self::leader::distance::TimeoutAdvice;
-pub use self::listeners::warn_about_plaintext;
 pub use self::lock_calls::OnFailure;
 pub use self::peer_port::private::PeerAccess;
 pub use self::requests::leases::Renewal;

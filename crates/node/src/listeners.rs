@@ -65,11 +65,12 @@ pub fn open_peer_port(config: &Config, peer_addrs: impl IntoIterator<Item = Stri
     addresses.find(|address| !is_loopback(address))
 }
 
-/// Logs which ports other machines can reach without TLS.
-pub fn warn_about_plaintext(config: &Config) {
+/// Logs which ports other machines can reach without TLS. `peer_port` is `None` if that port is closed.
+pub fn warn_about_plaintext(config: &Config, peer_port: Option<SocketAddr>) {
+    let peer_port = peer_port.map(|address| address.to_string()).unwrap_or_default();
     let ports = [
         ("clients", &client_listener(config), config.client_tls().is_some()),
-        ("peers", &peer_listener(config), config.peer_tls().is_some() || config.peer_network_trusted),
+        ("peers", &peer_port, config.peer_tls().is_some() || config.peer_network_trusted),
     ];
     let open =
         ports.iter().filter(|(_, address, is_safe)| !is_safe && !address.is_empty() && !is_loopback(address));

@@ -98,6 +98,7 @@ async fn on_loopback_the_port_is_open_while_root_has_added_a_member() {
     run(&cluster, 1, "put secret v").expect(0);
     wait_for_port(&peer, false).await;
 
+    assert_names_the_remedies(&add_member(&cluster, "db2.invalid:7501", "db2.invalid:7401").expect(2).stderr);
     cluster.prepare_joining(2, 1, &["--learner"]);
     add_member(&cluster, cluster.peer_addr(2), cluster.client_addr(2)).expect(0);
     cluster.launch(2, &[]);
@@ -107,10 +108,12 @@ async fn on_loopback_the_port_is_open_while_root_has_added_a_member() {
     })
     .await;
 
-    // The removed member must still learn of its removal.
+    // The removed member must still learn of its removal, but a stranger must not use that time to join.
     run(&cluster, 1, "member remove 2").expect(0);
+    cluster.launch_joining(3, 1, &["--learner"]);
     assert_eq!(cluster.wait_exit(2), Some(4));
     wait_for_port(&peer, false).await;
+    assert!(!cluster.log(3).contains("joined the cluster"), "{}", cluster.log(3));
 }
 
 #[test_tag::tag(slow)]

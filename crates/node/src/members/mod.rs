@@ -188,8 +188,8 @@ impl MembershipChanges {
             self.check_demotion_lasts(change)?;
             self.check_space(purpose(change))?;
         }
-        if let MemberChange::Add(_) = change {
-            self.gate.check_growth()?;
+        if let MemberChange::Add(member) = change {
+            self.gate.check_growth(&member.peer_addr)?;
         }
         if *change == MemberChange::Upgrade {
             self.check_all_read_newest_format().await?;
@@ -274,6 +274,10 @@ impl MembershipChanges {
         }
 
         let _changing = self.members.begin_change().ok_or_else(in_progress)?;
+        if applicant.is_new() {
+            self.gate.check_join()?;
+        }
+
         let plan = match applicant {
             Applicant::Joiner => self.current(|current| current.join(&member, key, format))?,
             Applicant::Replica => self.plan_admission(&member, key, format).await?,

@@ -20,12 +20,13 @@ use super::{
     OpenPort,
     protection::{self, Facts, Verdict},
 };
-use crate::{applied::ApplyProgress, base::Base};
+use crate::{applied::ApplyProgress, base::Base, listeners};
 
 /// The pause after a failure to listen.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long the port stays open after the last peer was removed. That peer learns of its removal by calling.
+/// Nobody can join in this time.
 const FAREWELL: Duration = Duration::from_secs(5);
 
 /// Knows whether the peer port is open, and whether it may be.
@@ -78,12 +79,27 @@ impl Gate {
         self.judge(self.state.is_auth_enabled() || may_enable, is_sole)
     }
 
-    /// Fails if this member could not run beside another one.
-    pub fn check_growth(&self) -> Result<(), Error> {
-        match self.judge(self.state.is_auth_enabled(), false) {
-            Verdict::Exposed => Err(protection::refusal(self.base.config.id, self.address)),
-            Verdict::Open | Verdict::Closed => Ok(()),
+    /// Fails if a new member at `peer_addr` would make this member stop, or if their traffic would bypass the clients'
+    /// credentials beyond loopback.
+    pub fn check_growth(&self, peer_addr: &str) -> Result<(), Error> {
+        let (config, requires_login) = (&self.base.config, self.state.is_auth_enabled());
+
+        if self.judge(requires_login, false) == Verdict::Exposed {
+            return Err(protection::refusal(config.id, self.address));
         }
+        if requires_login || protection::requires_certificate(config) {
+            let open = listeners::open_peer_port(config, [peer_addr.to_owned()]);
+            return open.map_or(Ok(()), |address| Err(protection::refusal(config.id, address)));
+        }
+        Ok(())
+    }
+
+    /// Fails while the port is about to close. A new member would otherwise keep it open.
+    pub fn check_join(&self) -> Result<(), Error> {
+        if self.verdict() == Verdict::Closed && self.bound_address().is_some() {
+            return Err(Error::NotReady("it is closing its peer port".to_owned()));
+        }
+        Ok(())
     }
 
     fn judge(&self, requires_login: bool, is_sole: bool) -> Verdict {

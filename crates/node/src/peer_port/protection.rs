@@ -81,9 +81,10 @@ pub fn check_new_member(config: &Config, requires_login: bool) -> Result<(), Str
 /// Describes an unprotected port, and both remedies.
 pub fn explain(member: impl Display, address: impl Display) -> String {
     format!(
-        "{member} uses {address} for peers without TLS, so anyone who reaches that port can read and write all keys. \
-         Set peer_tls_cert, peer_tls_key and peer_tls_ca on all members, and restart them together. Or, if only members \
-         can reach the peer ports, set peer_network_trusted. Only that setting can be applied one member at a time"
+        "{member} uses {address} for peers without TLS, so anyone who reaches that port could read and write all keys \
+         without the login or certificate that clients need. Set peer_tls_cert, peer_tls_key and peer_tls_ca on all members, \
+         and restart them together. Or, if only members can reach the peer ports, set peer_network_trusted. Only that setting \
+         can be applied one member at a time (docs/security.md#protect-the-peer-port)"
     )
 }
 

@@ -297,6 +297,9 @@ impl Starting {
         } else {
             inner.gate.close();
         }
+        if !is_simulated() {
+            listeners::warn_about_plaintext(&inner.base.config, inner.gate.bound_address());
+        }
         if !protection::is_protected(&inner.base.config) || is_private {
             let (gate, context) = (inner.gate.clone(), Arc::new(OnceLock::from(new_context())));
             inner.base.lifecycle.spawn_finite("peer port", async move {
