@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 
 	"quorate.invalid/quorate/internal/pb"
 )
@@ -48,8 +47,7 @@ func TestAnInterceptorSeesEachCallWithItsCallersContext(t *testing.T) {
 	}
 
 	config := must(ConfigFromEnv())
-	overridden := grpc.WithTransportCredentials(credentials.NewTLS(nil))
-	config.DialOptions = []grpc.DialOption{grpc.WithChainUnaryInterceptor(record), overridden}
+	config.DialOptions = []grpc.DialOption{grpc.WithChainUnaryInterceptor(record)}
 	client := connectWith(t, config)
 
 	ctx = context.WithValue(ctx, spanKey{}, "parent")
