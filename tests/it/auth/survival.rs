@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::{
     fixture::{enable, key, login},
+    peer_ports::TRUSTED,
     wire::{Caller, Verdict},
 };
 use crate::support::{
@@ -37,7 +38,7 @@ async fn knows_ann(cluster: &Cluster, id: u64, token: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn users_survive_a_snapshot_and_a_restart_and_root_promotes_through_a_follower() {
     let mut spec = Spec { members: 1, ..Spec::stable_leader() };
-    spec.flags.extend(["--snapshot-log-bytes=1KiB", "--log-entries-kept=0"].map(str::to_owned));
+    spec.flags.extend(["--snapshot-log-bytes=1KiB", "--log-entries-kept=0", TRUSTED].map(str::to_owned));
     let mut cluster = Cluster::start(spec).await;
     let nobody = Caller::anonymous(cluster.client_addr(1));
     enable(&nobody).await;

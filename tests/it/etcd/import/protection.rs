@@ -180,11 +180,17 @@ async fn an_open_peer_port_of_the_target_is_no_protection() {
         let (dir, endpoint) = (tempfile::tempdir().unwrap(), ports::free_addr());
         let mut config = Config { peer_network_trusted, ..with_open_peer_port(dir.path(), &endpoint) };
         authority.configure(&mut config, true);
+        if has_peer {
+            // Without the setting, the member would refuse its peer.
+            let trusting =
+                Node::start(Config { peer_network_trusted: true, ..config.clone() }).await.unwrap();
+            add_absent_learner(&trusting).await;
+            trusting.shutdown().await.unwrap();
+        }
+
         let target = Node::start(config).await.unwrap();
         let server = target.serve().await.unwrap();
-        if has_peer {
-            add_absent_learner(&target).await;
-        }
+        target.ready().await.unwrap();
 
         let import = authority.import(&from, &endpoint);
         if peer_network_trusted || !has_peer {
