@@ -158,7 +158,7 @@ test("a lease has its exact id, counts down, and stays on a key that is edited",
   await expect(page.getByText(/Saved at revision/)).toBeVisible();
   await page.getByRole("link", { name: id }).click();
 
-  await expect(page.getByRole("link", { name: "leased" })).toBeVisible();
+  await expect(page.getByRole("link", { name: "leased", exact: true })).toBeVisible();
   const left = page.locator(".countdown");
   await expect(left).toHaveText(/min/);
   await expect(left).not.toHaveText(await left.innerText());

@@ -29,9 +29,22 @@ async function slowLink(page, start, cluster) {
     return dialog.type() === "beforeunload" ? dialog.dismiss() : dialog.accept();
   });
 
+  // One route serves all writes, because a route that expires can switch off the next one.
+  /** @type {((route: import("@playwright/test").Route) => void)[]} */
+  const holders = [];
+  await page.route("**/api/keys/write*", (route) => (holders.shift() ?? (() => route.continue()))(route));
+
+  /** @returns {Promise<import("@playwright/test").Route>} the request of the write that the button sends */
+  const submit = async (/** @type {string} */ button) => {
+    const held = new Promise((resolve) => holders.push(resolve));
+    await click(button);
+    return held;
+  };
+
   return {
     detail,
     click,
+    submit,
     questions,
     changes: page.getByRole("region", { name: "Your changes" }),
     toKey: (/** @type {string} */ name) => tree.getByRole("link", { name }).press("Enter"),
@@ -51,11 +64,7 @@ async function slowLink(page, start, cluster) {
       await click(BUTTONS[write][0]);
       if (write === "create") await detail.getByRole("textbox", { name: "Key" }).fill(key);
       if (write === "create" || write === "save") await detail.getByRole("textbox", { name: "Value" }).fill(TYPED);
-      /** @type {PromiseWithResolvers<import("@playwright/test").Route>} */
-      const held = Promise.withResolvers();
-      await page.route("**/api/keys/write*", held.resolve, { times: 1 });
-      await click(BUTTONS[write][1]);
-      const route = await held.promise;
+      const route = await submit(BUTTONS[write][1]);
 
       const end = async (/** @type {Fate} */ fate) => {
         if (fate === "refused") await cluster.put([key, "rival"]);
@@ -139,13 +148,13 @@ test("a late outcome updates its key, spares another form, and is not lost to a 
 });
 
 test("a proxy's timeout leaves the outcome unknown, and so does a refusal after it", { tag: "@long" }, async ({ page, start, cluster }) => {
-  const { begin, click, detail } = await slowLink(page, start, cluster);
+  const { begin, submit, detail } = await slowLink(page, start, cluster);
   const { route } = await begin("save");
   await route.fulfill({ status: 504, body: "gateway timeout" });
   await expect(detail).toContainText(OUTCOMES.unknown);
 
-  await page.route("**/api/keys/write*", (route) => route.fulfill({ status: 403, json: { message: "denied" } }), { times: 1 });
-  await click("Save");
+  const retry = await submit("Save");
+  await retry.fulfill({ status: 403, json: { message: "denied" } });
   await expect(detail.getByRole("alert")).toContainText("An earlier attempt may have been applied");
 });
 
