@@ -184,6 +184,14 @@ pub enum Mutant {
     ClaimUnchecked,
     /// A leader that wakes from a pause finds all other members silent, and has its successor withdraw their waiters.
     ResumedLeaderEvicts,
+    /// A lock holder relies on its watch alone, and does not read its key while that watch is not live.
+    DeafHolder,
+    /// A resumed watch that a full member refuses keeps asking that member, and never tells the program.
+    DeafWatch,
+    /// The default timeout of an embedded write does not count the time that the write waits in a queue.
+    LateEmbeddedWrite,
+    /// A client whose session has no room for more stored responses waits, instead of freeing them.
+    StalledTransactions,
 }
 
 impl Mutant {
