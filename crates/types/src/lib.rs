@@ -9,6 +9,7 @@ mod auth;
 mod call;
 #[allow(missing_docs, reason = "only this workspace uses the module")]
 pub mod caller;
+mod capacity;
 pub mod error;
 mod error_class;
 mod error_samples;
@@ -39,6 +40,7 @@ pub use self::auth::{
     Access, AuthChange, AuthStatus, LeaseOwner, Permission, ROOT, Refusal, Role, Secret, User,
 };
 pub use self::call::CallOptions;
+pub use self::capacity::{Capacity, LimitKind};
 pub use self::error::{Error, LeaderHint};
 pub use self::error_class::ErrorClass;
 pub use self::into_bytes::{IntoBytes, bytes};

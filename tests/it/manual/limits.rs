@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, fs, path::Path};
 
-use quorate_types::Limit;
+use quorate_types::{Capacity, Limit};
 
 use super::{
     constant,
@@ -42,6 +42,12 @@ const SOURCES: [&str; 4] =
 /// The errors that name a limit with a string, and what precedes that string in the code.
 const REFUSALS: [&str; 2] = ["Error::Overloaded {", "Rejection::TooMany {"];
 const BEFORE_NAME: [&str; 3] = ["what: \"", "what = \"", "check_below(\""];
+
+/// What precedes the name of a limit that is chosen in one file, and reported by another.
+const BEFORE_PASSED_NAME: [&str; 2] = ["Gate::new(\"", "bytes_name: \""];
+
+/// The limit that a client reports without asking a member.
+const CLIENT_LIMIT: &str = "writes in progress in this client's session";
 
 #[test_tag::tag(slow)]
 #[test]
@@ -97,17 +103,38 @@ fn every_limit_of_too_large_has_a_row() {
     );
 }
 
-/// These names have no type, so they are looked up in the code.
 #[test_tag::tag(slow)]
 #[test]
 fn every_limit_of_overloaded_is_on_the_page() {
     let page = fs::read_to_string(root().join(PAGE)).expect("the page");
-    let code: String =
-        sources().filter(|text| REFUSALS.iter().any(|refusal| text.contains(refusal))).collect();
-    let after = |start| code.split(start).skip(1).filter_map(|rest| rest.split('"').next());
-    let names: BTreeSet<&str> = BEFORE_NAME.into_iter().flat_map(after).collect();
-    assert!(names.contains("raised alarms"), "the names of limits were not found: {names:?}");
-    report(names.into_iter().filter(|name| !page.contains(&format!("`{name}`"))).map(missing).collect());
+    let names = names_in_refusals();
+    report(
+        names.iter().filter(|name| !page.contains(&format!("`{name}`"))).map(|name| missing(name)).collect(),
+    );
+}
+
+#[test_tag::tag(slow)]
+#[test]
+fn every_limit_of_overloaded_has_a_kind() {
+    let mut names = names_in_refusals();
+    names.extend(names_after(&BEFORE_PASSED_NAME, &sources().collect::<String>()));
+    names.retain(|name| name != CLIENT_LIMIT && Capacity::named(name).is_none());
+
+    report(names.iter().map(|name| format!("add `{name}` to crates/types/src/capacity.rs")).collect());
+}
+
+/// A limit that is renamed where it is reported would silently count as load.
+#[test_tag::tag(slow)]
+#[test]
+fn every_limit_with_a_kind_is_reported_by_the_member() {
+    let code: String = sources().filter(|text| !text.contains("macro_rules! capacities")).collect();
+    let is_used = |capacity: &Capacity| {
+        code.contains(&format!("\"{}\"", capacity.name()))
+            || code.contains(&format!("Capacity::{capacity:?}.name()"))
+    };
+
+    let unused = Capacity::ALL.iter().filter(|capacity| !is_used(capacity));
+    report(unused.map(|capacity| format!("no error has the name `{}`", capacity.name())).collect());
 }
 
 #[test_tag::tag(slow)]
@@ -122,6 +149,20 @@ fn every_name_on_the_page_is_in_the_code() {
         Some(row.finding(format!("no error has the name `{name}`")))
     };
     report(table.rows.iter().filter_map(obsolete).collect());
+}
+
+/// Returns the names that the code gives to limits where it refuses a request.
+fn names_in_refusals() -> BTreeSet<String> {
+    let code: String =
+        sources().filter(|text| REFUSALS.iter().any(|refusal| text.contains(refusal))).collect();
+    let names = names_after(&BEFORE_NAME, &code);
+    assert!(names.contains("raised alarms"), "the names of limits were not found: {names:?}");
+    names
+}
+
+fn names_after(starts: &[&str], code: &str) -> BTreeSet<String> {
+    let rests = starts.iter().flat_map(|&start| code.split(start).skip(1));
+    rests.filter_map(|rest| rest.split('"').next()).map(str::to_owned).collect()
 }
 
 fn missing(name: &str) -> String {

@@ -388,6 +388,61 @@ func (Route_Role) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_common_proto_rawDescGZIP(), []int{1, 0}
 }
 
+type ErrorDetail_Limit_Kind int32
+
+const (
+	ErrorDetail_Limit_KIND_UNSPECIFIED ErrorDetail_Limit_Kind = 0
+	ErrorDetail_Limit_LOAD             ErrorDetail_Limit_Kind = 1
+	ErrorDetail_Limit_MEMBER           ErrorDetail_Limit_Kind = 2
+	ErrorDetail_Limit_CLUSTER          ErrorDetail_Limit_Kind = 3
+	ErrorDetail_Limit_SESSION          ErrorDetail_Limit_Kind = 4
+)
+
+// Enum value maps for ErrorDetail_Limit_Kind.
+var (
+	ErrorDetail_Limit_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "LOAD",
+		2: "MEMBER",
+		3: "CLUSTER",
+		4: "SESSION",
+	}
+	ErrorDetail_Limit_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"LOAD":             1,
+		"MEMBER":           2,
+		"CLUSTER":          3,
+		"SESSION":          4,
+	}
+)
+
+func (x ErrorDetail_Limit_Kind) Enum() *ErrorDetail_Limit_Kind {
+	p := new(ErrorDetail_Limit_Kind)
+	*p = x
+	return p
+}
+
+func (x ErrorDetail_Limit_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ErrorDetail_Limit_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_v1_common_proto_enumTypes[5].Descriptor()
+}
+
+func (ErrorDetail_Limit_Kind) Type() protoreflect.EnumType {
+	return &file_quorate_v1_common_proto_enumTypes[5]
+}
+
+func (x ErrorDetail_Limit_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ErrorDetail_Limit_Kind.Descriptor instead.
+func (ErrorDetail_Limit_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_v1_common_proto_rawDescGZIP(), []int{6, 1, 0}
+}
+
 type Header struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -1221,6 +1276,7 @@ type ErrorDetail_Limit struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Limit         uint64                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	Actual        uint64                 `protobuf:"varint,3,opt,name=actual,proto3" json:"actual,omitempty"`
+	Kind          ErrorDetail_Limit_Kind `protobuf:"varint,4,opt,name=kind,proto3,enum=quorate.v1.ErrorDetail_Limit_Kind" json:"kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1274,6 +1330,13 @@ func (x *ErrorDetail_Limit) GetActual() uint64 {
 		return x.Actual
 	}
 	return 0
+}
+
+func (x *ErrorDetail_Limit) GetKind() ErrorDetail_Limit_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return ErrorDetail_Limit_KIND_UNSPECIFIED
 }
 
 var File_quorate_v1_common_proto protoreflect.FileDescriptor
@@ -1342,7 +1405,7 @@ const file_quorate_v1_common_proto_rawDesc = "" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x15\n" +
 	"\x03end\x18\x02 \x01(\fH\x00R\x03end\x88\x01\x01B\x06\n" +
 	"\x04_endB\x04\n" +
-	"\x02of\"\xe2\x04\n" +
+	"\x02of\"\xe9\x05\n" +
 	"\vErrorDetail\x12*\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x12.quorate.v1.ReasonR\x06reason\x12'\n" +
 	"\x0fmaybe_committed\x18\x02 \x01(\bR\x0emaybeCommitted\x12\x1c\n" +
@@ -1362,11 +1425,19 @@ const file_quorate_v1_common_proto_rawDesc = "" +
 	"\x06Leader\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1f\n" +
 	"\vclient_addr\x18\x02 \x01(\tR\n" +
-	"clientAddr\x1aI\n" +
+	"clientAddr\x1a\xcf\x01\n" +
 	"\x05Limit\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x04R\x05limit\x12\x16\n" +
-	"\x06actual\x18\x03 \x01(\x04R\x06actualB\a\n" +
+	"\x06actual\x18\x03 \x01(\x04R\x06actual\x126\n" +
+	"\x04kind\x18\x04 \x01(\x0e2\".quorate.v1.ErrorDetail.Limit.KindR\x04kind\"L\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\b\n" +
+	"\x04LOAD\x10\x01\x12\n" +
+	"\n" +
+	"\x06MEMBER\x10\x02\x12\v\n" +
+	"\aCLUSTER\x10\x03\x12\v\n" +
+	"\aSESSION\x10\x04B\a\n" +
 	"\x05_wantB\a\n" +
 	"\x05_have*\x92\x01\n" +
 	"\x05Level\x12\x15\n" +
@@ -1448,44 +1519,46 @@ func file_quorate_v1_common_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_common_proto_rawDescData
 }
 
-var file_quorate_v1_common_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_quorate_v1_common_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
 var file_quorate_v1_common_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_quorate_v1_common_proto_goTypes = []any{
-	(Level)(0),                 // 0: quorate.v1.Level
-	(Mechanism)(0),             // 1: quorate.v1.Mechanism
-	(MemberRole)(0),            // 2: quorate.v1.MemberRole
-	(Reason)(0),                // 3: quorate.v1.Reason
-	(Route_Role)(0),            // 4: quorate.v1.Route.Role
-	(*Header)(nil),             // 5: quorate.v1.Header
-	(*Route)(nil),              // 6: quorate.v1.Route
-	(*Consistency)(nil),        // 7: quorate.v1.Consistency
-	(*Evidence)(nil),           // 8: quorate.v1.Evidence
-	(*KeyValue)(nil),           // 9: quorate.v1.KeyValue
-	(*Keys)(nil),               // 10: quorate.v1.Keys
-	(*ErrorDetail)(nil),        // 11: quorate.v1.ErrorDetail
-	(*Evidence_Waited)(nil),    // 12: quorate.v1.Evidence.Waited
-	(*Keys_Interval)(nil),      // 13: quorate.v1.Keys.Interval
-	(*ErrorDetail_Leader)(nil), // 14: quorate.v1.ErrorDetail.Leader
-	(*ErrorDetail_Limit)(nil),  // 15: quorate.v1.ErrorDetail.Limit
+	(Level)(0),                  // 0: quorate.v1.Level
+	(Mechanism)(0),              // 1: quorate.v1.Mechanism
+	(MemberRole)(0),             // 2: quorate.v1.MemberRole
+	(Reason)(0),                 // 3: quorate.v1.Reason
+	(Route_Role)(0),             // 4: quorate.v1.Route.Role
+	(ErrorDetail_Limit_Kind)(0), // 5: quorate.v1.ErrorDetail.Limit.Kind
+	(*Header)(nil),              // 6: quorate.v1.Header
+	(*Route)(nil),               // 7: quorate.v1.Route
+	(*Consistency)(nil),         // 8: quorate.v1.Consistency
+	(*Evidence)(nil),            // 9: quorate.v1.Evidence
+	(*KeyValue)(nil),            // 10: quorate.v1.KeyValue
+	(*Keys)(nil),                // 11: quorate.v1.Keys
+	(*ErrorDetail)(nil),         // 12: quorate.v1.ErrorDetail
+	(*Evidence_Waited)(nil),     // 13: quorate.v1.Evidence.Waited
+	(*Keys_Interval)(nil),       // 14: quorate.v1.Keys.Interval
+	(*ErrorDetail_Leader)(nil),  // 15: quorate.v1.ErrorDetail.Leader
+	(*ErrorDetail_Limit)(nil),   // 16: quorate.v1.ErrorDetail.Limit
 }
 var file_quorate_v1_common_proto_depIdxs = []int32{
 	4,  // 0: quorate.v1.Route.role:type_name -> quorate.v1.Route.Role
 	0,  // 1: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
-	6,  // 2: quorate.v1.Consistency.route:type_name -> quorate.v1.Route
+	7,  // 2: quorate.v1.Consistency.route:type_name -> quorate.v1.Route
 	0,  // 3: quorate.v1.Evidence.level_asked:type_name -> quorate.v1.Level
 	0,  // 4: quorate.v1.Evidence.level_served:type_name -> quorate.v1.Level
 	1,  // 5: quorate.v1.Evidence.mechanism:type_name -> quorate.v1.Mechanism
 	2,  // 6: quorate.v1.Evidence.served_by_role:type_name -> quorate.v1.MemberRole
-	12, // 7: quorate.v1.Evidence.waited:type_name -> quorate.v1.Evidence.Waited
-	13, // 8: quorate.v1.Keys.interval:type_name -> quorate.v1.Keys.Interval
+	13, // 7: quorate.v1.Evidence.waited:type_name -> quorate.v1.Evidence.Waited
+	14, // 8: quorate.v1.Keys.interval:type_name -> quorate.v1.Keys.Interval
 	3,  // 9: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.Reason
-	14, // 10: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.ErrorDetail.Leader
-	15, // 11: quorate.v1.ErrorDetail.limit:type_name -> quorate.v1.ErrorDetail.Limit
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	15, // 10: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.ErrorDetail.Leader
+	16, // 11: quorate.v1.ErrorDetail.limit:type_name -> quorate.v1.ErrorDetail.Limit
+	5,  // 12: quorate.v1.ErrorDetail.Limit.kind:type_name -> quorate.v1.ErrorDetail.Limit.Kind
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_common_proto_init() }
@@ -1510,7 +1583,7 @@ func file_quorate_v1_common_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_common_proto_rawDesc), len(file_quorate_v1_common_proto_rawDesc)),
-			NumEnums:      5,
+			NumEnums:      6,
 			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,

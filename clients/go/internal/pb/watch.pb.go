@@ -128,6 +128,7 @@ type WatchCreate struct {
 	PrevKv             bool                   `protobuf:"varint,6,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
 	ProgressIntervalMs uint64                 `protobuf:"varint,7,opt,name=progress_interval_ms,json=progressIntervalMs,proto3" json:"progress_interval_ms,omitempty"`
 	Fragment           bool                   `protobuf:"varint,8,opt,name=fragment,proto3" json:"fragment,omitempty"`
+	SharedProgress     bool                   `protobuf:"varint,9,opt,name=shared_progress,json=sharedProgress,proto3" json:"shared_progress,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -214,6 +215,13 @@ func (x *WatchCreate) GetProgressIntervalMs() uint64 {
 func (x *WatchCreate) GetFragment() bool {
 	if x != nil {
 		return x.Fragment
+	}
+	return false
+}
+
+func (x *WatchCreate) GetSharedProgress() bool {
+	if x != nil {
+		return x.SharedProgress
 	}
 	return false
 }
@@ -318,6 +326,7 @@ type WatchResponse struct {
 	Fragment      bool                   `protobuf:"varint,8,opt,name=fragment,proto3" json:"fragment,omitempty"`
 	Events        []*Event               `protobuf:"bytes,9,rep,name=events,proto3" json:"events,omitempty"`
 	OutOfTouch    bool                   `protobuf:"varint,10,opt,name=out_of_touch,json=outOfTouch,proto3" json:"out_of_touch,omitempty"`
+	BusyWatchIds  []uint64               `protobuf:"varint,11,rep,packed,name=busy_watch_ids,json=busyWatchIds,proto3" json:"busy_watch_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -422,6 +431,13 @@ func (x *WatchResponse) GetOutOfTouch() bool {
 	return false
 }
 
+func (x *WatchResponse) GetBusyWatchIds() []uint64 {
+	if x != nil {
+		return x.BusyWatchIds
+	}
+	return nil
+}
+
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Deleted       bool                   `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"`
@@ -492,7 +508,7 @@ const file_quorate_v1_watch_proto_rawDesc = "" +
 	"\x06create\x18\x01 \x01(\v2\x17.quorate.v1.WatchCreateH\x00R\x06create\x121\n" +
 	"\x06cancel\x18\x02 \x01(\v2\x17.quorate.v1.WatchCancelH\x00R\x06cancel\x127\n" +
 	"\bprogress\x18\x03 \x01(\v2\x19.quorate.v1.WatchProgressH\x00R\bprogressB\t\n" +
-	"\arequest\"\x90\x02\n" +
+	"\arequest\"\xb9\x02\n" +
 	"\vWatchCreate\x12\x19\n" +
 	"\bwatch_id\x18\x01 \x01(\x04R\awatchId\x12$\n" +
 	"\x04keys\x18\x02 \x01(\v2\x10.quorate.v1.KeysR\x04keys\x12%\n" +
@@ -501,11 +517,12 @@ const file_quorate_v1_watch_proto_rawDesc = "" +
 	"\tno_delete\x18\x05 \x01(\bR\bnoDelete\x12\x17\n" +
 	"\aprev_kv\x18\x06 \x01(\bR\x06prevKv\x120\n" +
 	"\x14progress_interval_ms\x18\a \x01(\x04R\x12progressIntervalMs\x12\x1a\n" +
-	"\bfragment\x18\b \x01(\bR\bfragment\"(\n" +
+	"\bfragment\x18\b \x01(\bR\bfragment\x12'\n" +
+	"\x0fshared_progress\x18\t \x01(\bR\x0esharedProgress\"(\n" +
 	"\vWatchCancel\x12\x19\n" +
 	"\bwatch_id\x18\x01 \x01(\x04R\awatchId\"*\n" +
 	"\rWatchProgress\x12\x19\n" +
-	"\bwatch_id\x18\x01 \x01(\x04R\awatchId\"\xe9\x02\n" +
+	"\bwatch_id\x18\x01 \x01(\x04R\awatchId\"\x8f\x03\n" +
 	"\rWatchResponse\x12*\n" +
 	"\x06header\x18\x01 \x01(\v2\x12.quorate.v1.HeaderR\x06header\x12\x19\n" +
 	"\bwatch_id\x18\x02 \x01(\x04R\awatchId\x12\x18\n" +
@@ -518,7 +535,8 @@ const file_quorate_v1_watch_proto_rawDesc = "" +
 	"\x06events\x18\t \x03(\v2\x11.quorate.v1.EventR\x06events\x12 \n" +
 	"\fout_of_touch\x18\n" +
 	" \x01(\bR\n" +
-	"outOfTouch\"v\n" +
+	"outOfTouch\x12$\n" +
+	"\x0ebusy_watch_ids\x18\v \x03(\x04R\fbusyWatchIds\"v\n" +
 	"\x05Event\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\bR\adeleted\x12$\n" +
 	"\x02kv\x18\x02 \x01(\v2\x14.quorate.v1.KeyValueR\x02kv\x12-\n" +

@@ -288,3 +288,19 @@ fn a_proven_staleness_bound_is_rounded_up_and_a_requested_one_down() {
     let rounded = Error::TooStale { have: Some(ms(2)), want: ms(1) };
     assert_eq!(convert::from_status(&stale, "", RequestKind::Read), rounded);
 }
+
+#[test]
+fn a_member_sends_the_kind_of_each_limit_that_it_knows() {
+    let kind_of = |error: &Error| convert::error::detail(error, "").limit.unwrap().kind().as_str_name();
+    let overloaded =
+        |what: &str| Error::Overloaded { what: what.into(), limit: 1, retry_after: Duration::ZERO };
+
+    assert_eq!(kind_of(&overloaded("limits.inflight_reads_max")), "LOAD");
+    assert_eq!(kind_of(&overloaded("limits.watches_max")), "MEMBER");
+    assert_eq!(kind_of(&overloaded("limits.leases_max")), "CLUSTER");
+    assert_eq!(kind_of(&overloaded("the memory for stored responses")), "SESSION");
+    assert_eq!(kind_of(&Error::too_large(Limit::IndexBytes, 1, 2)), "CLUSTER");
+
+    assert_eq!(kind_of(&Error::too_large(Limit::KeyBytes, 1, 2)), "KIND_UNSPECIFIED");
+    assert_eq!(kind_of(&overloaded("limits.of_a_newer_leader")), "KIND_UNSPECIFIED");
+}

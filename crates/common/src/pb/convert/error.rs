@@ -10,7 +10,7 @@ use std::{error::Error as _, time::Duration};
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_types::{Alarm, Error, ErrorClass, Refusal, error::LeaderHint};
+use quorate_types::{Alarm, Capacity, Error, ErrorClass, LimitKind, Refusal, error::LeaderHint};
 use tonic::{Code, ConnectError, Status, TimeoutExpired};
 
 use super::{RequestKind, millis_ceil, millis_floor};
@@ -234,10 +234,10 @@ pub fn detail(error: &Error, request_id: &str) -> v1::ErrorDetail {
             v1::ErrorDetail { want: Some(millis_floor(*want)), have: have.map(millis_ceil), ..base }
         }
         Error::TooLarge { what, limit, actual } => {
-            v1::ErrorDetail { limit: Some(exceeded(what, *limit, *actual)), ..base }
+            v1::ErrorDetail { limit: Some(exceeded(error, what, *limit, *actual)), ..base }
         }
         Error::Overloaded { what, limit, retry_after } => v1::ErrorDetail {
-            limit: Some(exceeded(what, *limit, *limit)),
+            limit: Some(exceeded(error, what, *limit, *limit)),
             retry_after_ms: millis_ceil(*retry_after),
             ..base
         },
@@ -331,8 +331,21 @@ impl From<error_detail::Leader> for LeaderHint {
     }
 }
 
-fn exceeded(name: &str, limit: u64, actual: u64) -> error_detail::Limit {
-    error_detail::Limit { name: truncate(name), limit, actual }
+fn exceeded(error: &Error, name: &str, limit: u64, actual: u64) -> error_detail::Limit {
+    error_detail::Limit { name: truncate(name), limit, actual, kind: limit_kind(error).into() }
+}
+
+fn limit_kind(error: &Error) -> error_detail::limit::Kind {
+    use error_detail::limit::Kind;
+
+    // A member can relay a limit of a newer leader. It must not guess the kind, because the client may know the name.
+    match Capacity::of(error).and(error.limit_kind()) {
+        None => Kind::Unspecified,
+        Some(LimitKind::Load) => Kind::Load,
+        Some(LimitKind::Member) => Kind::Member,
+        Some(LimitKind::Cluster) => Kind::Cluster,
+        Some(LimitKind::Session) => Kind::Session,
+    }
 }
 
 /// Truncates a string to [`TEXT_BYTES_MAX`] at a character boundary.

@@ -19,6 +19,7 @@ impl From<Watch> for v1::WatchCreate {
             // Round up, so that a sub-millisecond interval does not become 0, which means no interval.
             progress_interval_ms: watch.progress_interval.map_or(0, millis_ceil),
             fragment: false,
+            shared_progress: false,
         }
     }
 }

@@ -251,6 +251,64 @@ pub mod error_detail {
         pub limit: u64,
         #[prost(uint64, tag = "3")]
         pub actual: u64,
+        /// What to do about a limit that is full. Act on this field, not on the name. It is unspecified
+        /// if the request itself is too large, and in errors from members of 0.3.0 and older. Treat
+        /// OVERLOADED without a known kind as LOAD.
+        #[prost(enumeration = "limit::Kind", tag = "4")]
+        pub kind: i32,
+    }
+    /// Nested message and enum types in `Limit`.
+    pub mod limit {
+        #[derive(
+            Clone,
+            Copy,
+            Debug,
+            PartialEq,
+            Eq,
+            Hash,
+            PartialOrd,
+            Ord,
+            ::prost::Enumeration
+        )]
+        #[repr(i32)]
+        pub enum Kind {
+            Unspecified = 0,
+            /// Room returns by itself. Retry after `retry_after_ms`.
+            Load = 1,
+            /// This member has no room, for example for watches. Try the other members first.
+            Member = 2,
+            /// The cluster has no room, for example for leases. Fail soon, because waiting may not help.
+            Cluster = 3,
+            /// Stored responses leave no room for this one. Unless an earlier attempt may have been
+            /// applied, retry with a new `seq`, and acknowledge the old one.
+            Session = 4,
+        }
+        impl Kind {
+            /// String value of the enum field names used in the ProtoBuf definition.
+            ///
+            /// The values are not transformed in any way and thus are considered stable
+            /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+            pub fn as_str_name(&self) -> &'static str {
+                match self {
+                    Self::Unspecified => "KIND_UNSPECIFIED",
+                    Self::Load => "LOAD",
+                    Self::Member => "MEMBER",
+                    Self::Cluster => "CLUSTER",
+                    Self::Session => "SESSION",
+                }
+            }
+            /// Creates an enum from field names used in the ProtoBuf definition.
+            pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+                match value {
+                    "KIND_UNSPECIFIED" => Some(Self::Unspecified),
+                    "LOAD" => Some(Self::Load),
+                    "MEMBER" => Some(Self::Member),
+                    "CLUSTER" => Some(Self::Cluster),
+                    "SESSION" => Some(Self::Session),
+                    _ => None,
+                }
+            }
+        }
     }
 }
 /// The consistency level of a read. docs/consistency.md defines each level and how it can fail.
@@ -7794,6 +7852,11 @@ pub struct WatchCreate {
     /// MiB ends the watch with TOO_LARGE. A large deletion can reach that limit.
     #[prost(bool, tag = "8")]
     pub fragment: bool,
+    /// Lets one response with `watch_id` 0 replace the periodic `progress` responses of all watches on
+    /// the stream that set this. It is sent at the shortest of their intervals. Members up to 0.3.0
+    /// ignore this field, and report to each watch.
+    #[prost(bool, tag = "9")]
+    pub shared_progress: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchCancel {
@@ -7842,6 +7905,11 @@ pub struct WatchResponse {
     /// response with `progress` when this changes.
     #[prost(bool, tag = "10")]
     pub out_of_touch: bool,
+    /// Only with `progress` and `watch_id` 0. Such a response holds for all watches with
+    /// `shared_progress` whose `created` response precedes it, except these. They are still sending
+    /// events, and get reports of their own.
+    #[prost(uint64, repeated, tag = "11")]
+    pub busy_watch_ids: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Event {
