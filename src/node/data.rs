@@ -104,9 +104,9 @@ impl Node {
         consistency: Consistency,
         options: CallOptions,
     ) -> Result<BackupAnswer, Error> {
-        // Each part gets the whole timeout, however long the start has taken.
-        let whole = options.clone();
-        self.embedded.read(consistency, options, move |node, _| node.backup(consistency, whole.clone())).await
+        self.embedded
+            .stream(consistency, options, move |node, options| node.backup(consistency, options))
+            .await
     }
 
     /// Returns the space of deleted and compacted data to the file system, on this member only. The member keeps

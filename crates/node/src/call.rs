@@ -11,7 +11,7 @@ use quorate_common::{
 use quorate_config::Config;
 use quorate_raft::types::Retained;
 use quorate_store::state::{Caller, Command, Operation};
-use quorate_types::{CallOptions, Consistency, Error, NodeId};
+use quorate_types::{CallOptions, Consistency, Error, NodeId, mutant::Mutant};
 use tokio::{
     task::coop::consume_budget,
     time::{Instant, timeout_at},
@@ -136,7 +136,7 @@ pub struct Call {
     pub caller: Caller,
     pub patience: Patience,
     /// How long the call waits at an overloaded member. Without this, it is refused at once. It is later than
-    /// `deadline` if the caller has set no timeout.
+    /// `deadline` if a client has set no timeout.
     pub queues_until: Option<Instant>,
     /// The write permit. Raft holds it until the write is done, even if the caller stops waiting.
     pub permit: Option<Retained>,
@@ -153,7 +153,12 @@ impl Call {
         env: &Env,
     ) -> Call {
         let timeout = options.timeout.unwrap_or(config.default_timeout).min(config.timeout_max);
-        let queue_time_max = if options.timeout.is_some() { timeout } else { config.timeout_max };
+
+        // A client without a timeout has chosen to wait. For the embedding program, the default is its timeout.
+        let is_program = origin == Origin::Program && !Mutant::LateEmbeddedWrite.is_on();
+        let queue_time_max =
+            if is_program || options.timeout.is_some() { timeout } else { config.timeout_max };
+
         let now = Instant::now();
         Call {
             request_id: options.request_id.unwrap_or_else(|| env.request_id()),

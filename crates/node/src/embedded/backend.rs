@@ -15,7 +15,7 @@ use quorate_types::{
     LeaseInfo, LeaseList, Level, Put, Range, RangeAnswer, Revision, Revoked, Scan, Txn, TxnResult, Watch,
     WriteAnswer,
 };
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use super::{Embedded, retry::Kind};
 use crate::{
@@ -55,9 +55,7 @@ impl Backend for Embedded {
     }
 
     fn scan(&self, scan: Scan, at: Consistency, options: CallOptions) -> Reply<'_, ScanAnswer> {
-        // Each page gets the whole timeout, however long the start has taken.
-        let whole = CallOptions { timeout: Some(self.timeout(options.timeout)), ..options.clone() };
-        self.read(at, options, move |node, _| node.scan(scan.clone(), at, whole.clone()))
+        self.stream(at, options, move |node, options| node.scan(scan.clone(), at, options))
     }
 
     fn grant(&self, grant: Grant, options: CallOptions) -> Reply<'_, WriteAnswer<Granted>> {
@@ -101,11 +99,19 @@ impl Backend for Embedded {
         txn: Txn,
         timeout: Option<Duration>,
     ) -> Reply<'_, WriteAnswer<TxnResult>> {
-        let options = CallOptions { timeout, ..CallOptions::default() };
         self.in_task(move |embedded| async move {
-            let grant = embedded.grant_here(grant, options.clone());
-            let txn = embedded.write_whole(Operation::Txn(txn), options, Ok);
-            embedded.node.in_one_round(grant, txn, false, &embedded).await
+            // On a follower the writes run one after the other, so each gets the time that is left when it begins.
+            let deadline = Instant::now() + embedded.timeout(timeout);
+            let options = move || CallOptions {
+                timeout: Some(deadline.saturating_duration_since(Instant::now())),
+                ..CallOptions::default()
+            };
+
+            let grant = embedded.grant_here(grant, options());
+            let txn = async { embedded.write_whole(Operation::Txn(txn), options(), Ok).await };
+            let revoke =
+                |lease| embedded.write_in_task(Operation::Revoke(lease), options(), result_of!(Revoke));
+            embedded.node.in_one_round(grant, txn, false, revoke).await
         })
     }
 
@@ -191,6 +197,9 @@ impl Embedded {
         mut options: CallOptions,
     ) -> Result<WriteAnswer<Granted>, Error> {
         cooperate().await;
+
+        // The wait is deducted only from a timeout that the options name.
+        options.timeout = Some(self.timeout(options.timeout));
         self.node.await_first_log_format(&mut options).await?;
 
         let operation = self.node.grant_operation(Requester::Native, grant)?;

@@ -84,7 +84,7 @@ impl ProgramState {
     }
 }
 
-/// The program's calls wait at an overloaded member.
+/// The program's calls wait at an overloaded member, until their timeout.
 const PATIENCE: Patience = Patience { queues: true, ..Patience::OWN };
 
 /// A read holds no permit that a weaker read might need in an outage, and leaves the wait for a leader to `retry`. Only a

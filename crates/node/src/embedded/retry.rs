@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_client::backend::Reply;
 use quorate_types::{CallOptions, Consistency, Error, ErrorClass, Level};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::Embedded;
 use crate::{Node, call::Call};
@@ -57,6 +57,21 @@ impl Embedded {
         attempt: impl Fn(&Node, CallOptions) -> Reply<'_, T> + Send + Sync + 'static,
     ) -> Reply<'static, T> {
         self.reader(consistency.level).call_as(Kind::Read(consistency.level), options, attempt)
+    }
+
+    /// Like [`Embedded::read`], for a call that opens a stream. It must open by the deadline, but each of its parts then gets
+    /// the whole timeout, however long the start has taken.
+    pub fn stream<T: Send + 'static>(
+        &self,
+        consistency: Consistency,
+        options: CallOptions,
+        open: impl Fn(&Node, CallOptions) -> Reply<'_, T> + Send + Sync + 'static,
+    ) -> Reply<'static, T> {
+        let whole = options.clone();
+        self.read(consistency, options, move |node, step| {
+            let opening = timeout(step.timeout.unwrap_or(Duration::MAX), open(node, whole.clone()));
+            Box::pin(async move { opening.await.map_err(|_| Error::deadline("the stream to start"))? })
+        })
     }
 
     fn call_as<T: Send + 'static>(

@@ -2,7 +2,9 @@
 
 use futures::future::BoxFuture;
 use quorate_client::api::{KvApi, LeaseApi};
-use quorate_types::{CallOptions, Error, ErrorClass, Grant, Granted, Txn, TxnResult, WriteAnswer};
+use quorate_types::{
+    CallOptions, Error, ErrorClass, Grant, Granted, LeaseId, Revoked, Txn, TxnResult, WriteAnswer,
+};
 
 use crate::Node;
 
@@ -20,16 +22,17 @@ impl Node {
     ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
         let may_have_copies = txn_options.session.is_some();
         let (grant, txn) = (self.grant(grant, grant_options), self.txn_with(txn, txn_options));
-        Box::pin(self.in_one_round(grant, txn, may_have_copies, self))
+        let revoke = move |lease| self.revoke(lease, CallOptions::default());
+        Box::pin(self.in_one_round(grant, txn, may_have_copies, revoke))
     }
 
-    /// Awaits the two writes of [`Node::grant_and_txn`]. `store` revokes a lease that stays unused.
-    pub(crate) async fn in_one_round(
+    /// Awaits the two writes of [`Node::grant_and_txn`]. `revoke` ends a lease that stays unused.
+    pub(crate) async fn in_one_round<F: Future<Output = Result<WriteAnswer<Revoked>, Error>>>(
         &self,
         grant: impl Future<Output = Result<WriteAnswer<Granted>, Error>>,
         txn: impl Future<Output = Result<WriteAnswer<TxnResult>, Error>>,
         may_have_copies: bool,
-        store: &impl LeaseApi,
+        revoke: impl FnOnce(LeaseId) -> F,
     ) -> Result<WriteAnswer<TxnResult>, Error> {
         let (granted, answer) = if self.inner.leadership.leads() {
             // The grant is polled first, so it enters the log first. If it fails, so does a put with its lease.
@@ -51,7 +54,7 @@ impl Node {
             && is_unused(error)
         {
             // If this fails too, the lease expires.
-            let _ = store.revoke(granted.result.id, CallOptions::default()).await;
+            let _ = revoke(granted.result.id).await;
         }
         answer
     }

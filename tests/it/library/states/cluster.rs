@@ -23,7 +23,10 @@ use quorate_store::{
     storage::Generations,
 };
 use tempfile::TempDir;
-use tokio::io::{copy_bidirectional, duplex};
+use tokio::{
+    io::{copy_bidirectional, duplex},
+    time::sleep,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -175,6 +178,17 @@ impl Cluster {
 
     pub fn heal(&self) {
         self.links.0.lock().unwrap().retain(|_, link| !link.is_cancelled());
+    }
+
+    /// Begins more writes at the subject than it admits. Without a quorum, they hold their permits for `time`.
+    pub async fn use_up_write_permits(&self, time: Duration) {
+        for _ in 0..=self.configs[&self.subject].limits.inflight_writes_max {
+            let node = self.node(self.subject).clone();
+            tokio::spawn(async move { node.put("crowd", "").timeout(time).await });
+        }
+
+        // The test's clock advances only once all of them wait.
+        sleep(Duration::from_millis(10)).await;
     }
 
     pub async fn fill_disks(&self) {

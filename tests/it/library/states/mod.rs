@@ -42,6 +42,8 @@ enum State {
     /// The member under test leads when the outage begins.
     ShortOutageOfLeader,
     LastingOutage,
+    /// A lasting outage with more calls than permits. Earlier writes hold them for most of the timeout.
+    CrowdedOutage,
     FullDisk,
     FullIndex,
     Failed,
@@ -75,6 +77,12 @@ async fn calls_wait_for_a_state_that_passes() {
 #[tokio::test]
 async fn calls_fail_at_their_deadline_in_a_lasting_outage_and_loops_go_on() {
     check(&both_timings(&[State::LastingOutage])).await;
+}
+
+#[test_tag::tag(long)]
+#[tokio::test]
+async fn time_in_the_queue_for_a_permit_counts_towards_the_deadline() {
+    check(&[(State::CrowdedOutage, Timing::First)]).await;
 }
 
 #[test_tag::tag(long)]
@@ -199,7 +207,8 @@ async fn pass_through(
     timing: Timing,
     calls: &CancellationToken,
 ) -> Timeline {
-    let is_outage = matches!(state, State::ShortOutage | State::ShortOutageOfLeader | State::LastingOutage);
+    let is_lasting = matches!(state, State::LastingOutage | State::CrowdedOutage);
+    let is_outage = is_lasting || matches!(state, State::ShortOutage | State::ShortOutageOfLeader);
     let subject = cluster.node(cluster.subject);
     let begin_calls = || {
         calls.cancel();
@@ -228,6 +237,7 @@ async fn pass_through(
     }
 
     match state {
+        State::CrowdedOutage => cluster.use_up_write_permits(TIMEOUT * 3 / 4).await,
         State::Failed => cluster.move_directory(),
         State::Removed => cluster.heal(),
         State::ShutDown => subject.shutdown().await.unwrap(),
@@ -240,7 +250,7 @@ async fn pass_through(
     let calls_began = calls_began.unwrap_or_else(begin_calls);
 
     if is_outage {
-        let lasts = if state == State::LastingOutage { TIMEOUT + NOTICED / 2 } else { SHORT_OUTAGE };
+        let lasts = if is_lasting { TIMEOUT + NOTICED / 2 } else { SHORT_OUTAGE };
         sleep_until(calls_began + lasts).await;
     }
     cluster.heal();
@@ -277,6 +287,8 @@ fn judge(
         );
     }
 
+    // A queue changes nothing about how a call ends.
+    let state = if state == State::CrowdedOutage { State::LastingOutage } else { state };
     match (state, needs) {
         (State::ShortOutage | State::LastingOutage, Needs::OneAttempt) if is_unknown => expect(
             timeline.calls_began < timeline.state_began,
