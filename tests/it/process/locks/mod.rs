@@ -8,6 +8,7 @@ mod candidate;
 mod command;
 mod deadline;
 mod ends;
+mod full;
 mod handover;
 mod health;
 mod http;

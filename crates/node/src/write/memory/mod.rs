@@ -8,6 +8,7 @@
 //! | stored responses | writes in a session, except for one with a small response at a time (`responses`) |
 //!
 //! Nothing else is rejected, so a cluster that is full, or was filled beyond a budget by another version, can shrink.
+//! A command that [resumes](Writes::resumes) the wait for a lock passes too, so that the waiter keeps its place.
 
 pub mod responses;
 #[cfg(test)]
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 use quorate_config::machine::StateBudgets;
 use quorate_store::state::{CostEstimate, IndexUse, Operation, SESSION_BYTES, TableUse};
-use quorate_types::{Error, Limit};
+use quorate_types::{Error, KeyRange, Limit, Range};
 
 use super::Writes;
 
@@ -31,24 +32,49 @@ const INDEX_RETRY_AFTER: Duration = Duration::from_millis(100);
 impl Writes {
     /// Returns the budgets of the smallest voter.
     pub fn budgets(&self) -> StateBudgets {
-        StateBudgets::beside_index(self.peers.summary().index_limit.bytes)
+        StateBudgets::beside_index(self.index_limit())
     }
 
     /// Fails if a command adds to the index or to the lease table, and that is full.
     pub(super) fn check_room(&self, op: &Operation) -> Result<(), Error> {
-        if op.puts_keys() {
-            self.check_index()?;
+        if op.puts_keys()
+            && let Err(full) = self.check_index()
+            && !(self.resumes(op) && has_room_for_version(self.state.index_use(), self.index_limit()))
+        {
+            return Err(full);
         }
-        if adds_to_table(op) {
-            self.check_table()?;
+
+        if adds_to_table(op)
+            && let Err(full) = self.check_table()
+            && !self.resumes(op)
+        {
+            return Err(full);
         }
         Ok(())
+    }
+
+    /// Whether a command finds the lock entry or the lease that it would create. A waiter sends such commands when it returns
+    /// after a broken call, and when it confirms its grant. They add at most a version of the entry.
+    pub(super) fn resumes(&self, op: &Operation) -> bool {
+        match op {
+            Operation::Grant(grant) => self.state.lease(grant.lease).is_some(),
+            Operation::Claim(claim) => {
+                // A count needs only the index, so it is cheap.
+                let entry = Range { count_only: true, ..Range::new(KeyRange::key(claim.call.key.clone())) };
+                self.state.range(&entry, &self.base.config.limits).is_ok_and(|(found, _)| found.count > 0)
+            }
+            _ => false,
+        }
+    }
+
+    fn index_limit(&self) -> u64 {
+        self.peers.summary().index_limit.bytes
     }
 
     /// Fails if the index has no room for a put.
     pub fn check_index(&self) -> Result<(), Error> {
         let can_compact = self.base.config.history_kept_under_pressure().is_some();
-        check_index(self.state.index_use(), self.peers.summary().index_limit.bytes, can_compact)
+        check_index(self.state.index_use(), self.index_limit(), can_compact)
     }
 
     /// Fails if the lease table is full.
@@ -70,7 +96,7 @@ impl Writes {
     pub(super) fn check_copies(&self, cost: &CostEstimate) -> Result<(), Error> {
         let limits = &self.base.config.limits;
         let as_much_as_a_put = limits.request_bytes_max.max(limits.value_bytes_max) as u64;
-        let limit = (self.peers.summary().index_limit.bytes / COPIED_FRACTION).max(as_much_as_a_put);
+        let limit = (self.index_limit() / COPIED_FRACTION).max(as_much_as_a_put);
 
         if cost.copied_bytes <= limit {
             return Ok(());
@@ -79,7 +105,7 @@ impl Writes {
     }
 }
 
-/// Whether a command needs room in the lease table. A claim without a put passes, so that waiters still get their lock.
+/// Whether a command may need room in the lease table. A claim without a put creates no entry.
 fn adds_to_table(op: &Operation) -> bool {
     match op {
         Operation::Grant(grant) => !grant.session,
@@ -93,6 +119,12 @@ fn adds_to_table(op: &Operation) -> bool {
 fn sessions_that_fit(table: TableUse, budgets: StateBudgets) -> usize {
     let left = budgets.table.saturating_sub(table.total() - table.sessions);
     (left.saturating_add(budgets.session_reserve) / SESSION_BYTES) as usize
+}
+
+/// Whether a full index can take another version of a lock's entry. Such versions may exceed the limit by a quarter, however
+/// far the keys themselves exceed it.
+fn has_room_for_version(index: IndexUse, limit: u64) -> bool {
+    index.live.min(limit) + index.history <= limit + limit / 4
 }
 
 /// Fails if the index is full. While history can make room, the index may exceed its limit by a quarter, and writers
