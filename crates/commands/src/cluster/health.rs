@@ -18,7 +18,7 @@ pub async fn health(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
 
     let statuses = || members.iter().filter_map(|member| survey.status_of(member.id));
     let refusals = newest(statuses()).into_iter().flat_map(|status| &status.write_refusals);
-    let mut problems: Vec<_> = refusals.map(|why| format!("writes are refused: {why}")).collect();
+    let mut problems: Vec<_> = refusals.map(|why| format!("some writes are refused: {why}")).collect();
 
     let voters = members.iter().filter(|member| member.voter).count();
     if let Some(listed) = voters_listed(statuses()).filter(|listed| voters < *listed as usize) {

@@ -163,7 +163,7 @@ fn print_low_space(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -
 /// All members report the same refusals, so only those of the member with the newest state are shown.
 fn print_write_refusals(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
     let mut refusals = newest(successes(answers)).into_iter().flat_map(|status| &status.write_refusals);
-    refusals.try_for_each(|why| writeln!(out, "writes are refused: {why}"))
+    refusals.try_for_each(|why| writeln!(out, "some writes are refused: {why}"))
 }
 
 /// Prints the cluster's limit on the index, once half of it is used.

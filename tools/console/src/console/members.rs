@@ -129,7 +129,7 @@ impl Status {
         let advice = status.timeout_advice.as_ref().map(|advice| advice.description.clone());
         let sickness = status.sickness.as_ref().map(|why| format!("sick: {}", why.description));
         let low_space = Some(status.low_space.clone()).filter(|why| !why.is_empty());
-        let refusals = status.write_refusals.iter().map(|why| format!("writes are refused: {why}"));
+        let refusals = status.write_refusals.iter().map(|why| format!("some writes are refused: {why}"));
         let backups = status.backups.as_ref().filter(|backups| !backups.error.is_empty());
         let failed_backup = backups.map(|backups| format!("the last backup failed: {}", backups.error));
         Status {
