@@ -167,7 +167,7 @@ func (r *race[T]) start(ctx context.Context) error {
 		o := outcome[T]{member: index, began: uptime(), token: token}
 		value, err := r.send(ctx, m)
 		if o.value = value; err != nil {
-			o.err = fromStatus(err, m.endpoint, true)
+			o.err = r.client.failureOf(err, m.endpoint, true)
 		}
 
 		b.end(o.err, ctx.Err() != nil)

@@ -23,6 +23,7 @@ type Client struct {
 	uploads  uploads
 	survey   survey
 	updates  turns
+	queues   localQueues
 
 	secret  *secret // nil if the client sends no token
 	token   lazy[string]
@@ -32,6 +33,8 @@ type Client struct {
 	revision     atomic.Uint64 // the highest in any response
 	warnedAt     atomic.Int64  // an uptime
 	largeValueAt atomic.Int64  // when a get last returned a large value
+
+	contactCheckedAt atomic.Int64 // when the client last began to look for members that are cut off
 
 	closing      context.Context // ends when Close begins
 	beginClosing context.CancelCauseFunc

@@ -64,6 +64,7 @@ type member struct {
 	failedAt   atomic.Int64 // the last failure since then
 	failure    atomic.Pointer[Error]
 	isForeign  atomic.Bool // whether the current socket leads to another cluster or program
+	isCutOff   atomic.Bool // whether the last check found it without the leader that another member has
 
 	id        atomic.Uint64 // the member that the current socket leads to, or 0 until it has responded
 	roundTrip atomic.Int64  // in nanoseconds, or 0 if the last survey got no response

@@ -78,6 +78,9 @@ func (r *race[T]) onFailure(ctx context.Context, o outcome[T]) error {
 		return r.start(ctx)
 
 	case backOff:
+		if o.err.limitKind == limitMember && r.choose() >= 0 {
+			return r.start(ctx)
+		}
 		if o.err.isQuota() && r.limit != nil && !isRecent(r.began, quotaWait) {
 			r.rejection = o.err
 			return r.start(ctx)

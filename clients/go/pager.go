@@ -87,6 +87,7 @@ func (p *pager) scan(ctx context.Context, deliver pageFunc) error {
 			return err
 		}
 		p.begin(chunks.first.GetHeader(), chunks.first.GetEvidence())
+		c.reviewEvidence(p.read.plan, chunks.first.GetEvidence())
 
 		err = p.drain(ctx, chunks, deliver)
 		if err == nil {

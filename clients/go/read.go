@@ -65,6 +65,8 @@ func (c *Client) query(ctx context.Context, r read, query *pb.RangeQuery) (*pb.R
 		return answer.GetRange(), err
 	})
 
+	c.reviewEvidence(r.plan, found.GetEvidence())
+
 	isLarge := func(kv *pb.KeyValue) bool { return len(kv.GetValue()) >= largeValueBytesMin }
 	if isShort && slices.ContainsFunc(found.GetKvs(), isLarge) {
 		c.largeValueAt.Store(uptime())

@@ -17,7 +17,8 @@ import (
 type Route string
 
 const (
-	// RouteAny is the default. It prefers the leader if the level needs it, and otherwise the first endpoint.
+	// RouteAny is the default. It prefers the leader if the level needs it, and otherwise the first endpoint. Such
+	// reads avoid a member that has lost its leader, unless all have.
 	RouteAny Route = "any"
 
 	// RouteNearest prefers the member with the shortest round trip. Reads at the levels [Lease], [LeaseOrIndex] and
@@ -84,10 +85,13 @@ func (r route) encode() *pb.Route {
 // rank orders the members for an attempt of this plan, lowest first. The members that a route prefers have negative
 // ranks, and those that it seems to exclude come last.
 func (p plan) rank(m *member) int64 {
-	const excluded = math.MaxInt64 - 1
+	const excluded, cutOff = math.MaxInt64 - 1, math.MaxInt64 - 2
 	isHealthy := func() bool { return !isRecent(m.failedAt.Load(), failureMemory) }
 
 	switch r := p.route; {
+	case p.avoidsCutOff() && m.isCutOff.Load():
+		return cutOff
+
 	case r == route{} || m.isForeign.Load():
 		return m.rank(p.lane != localLane)
 

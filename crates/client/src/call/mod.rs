@@ -3,6 +3,7 @@
 mod attempts;
 pub mod breaker;
 mod connect;
+mod cut_off;
 mod erased;
 pub mod failure;
 mod hedge;
@@ -12,6 +13,7 @@ pub mod nearest;
 pub mod outage;
 pub mod pace;
 mod plan;
+mod proxy;
 mod reach;
 pub mod retry;
 pub mod routing;
@@ -307,7 +309,7 @@ impl Client {
 
         let envelope = plan.request(request_with(to.token.as_ref(), to.cluster, ()), deadline);
         let result = match timeout_at(deadline, rpc.send(to, envelope)).await {
-            Ok(result) => result.map_err(|status| AttemptError::from_status(&status, endpoint, plan.kind)),
+            Ok(result) => result.map_err(|status| self.failure_of(&status, endpoint, plan.kind)),
             Err(_) => Err(AttemptError::Silence(late(ANSWER_FROM, endpoint, plan.kind != Kind::Read))),
         };
 
@@ -398,13 +400,9 @@ impl Client {
             return Err(failure.into());
         }
 
-        // Only a retry with the same sequence number can settle an unknown outcome.
-        let is_unknown = attempts.failure.as_ref().is_some_and(|earlier| earlier.error().maybe_committed());
-        let renumbers = plan.can_renumber && session::is_full(failure.error()) && !is_unknown;
-        let decision = if renumbers { Retry::Never } else { failure.retry(plan.kind) };
-
         attempts.tried.extend(plan.left_out(&self.view()));
         let others = self.view().untried(plan.route, &attempts.tried).count();
+        let decision = attempts.decide(plan, &failure, others);
         attempts.last_round |= decision == Retry::EachMemberOnce;
 
         // Go straight to another member if one is left in this round. Otherwise back off, or give up.

@@ -48,6 +48,7 @@ impl Client {
         let answered = self.call(&plan, || request.clone(), send).await?;
         let answer = answer::range(answered.message, consistency.level)?;
         self.learn_from_read(&answered.endpoint, &answer.header, answer.evidence.leader_id)?;
+        self.review_evidence(&answered.endpoint, plan.route, &answer.evidence);
         if is_eventual {
             self.view().learn_eventual_revision(answer.header.revision);
         }

@@ -61,6 +61,7 @@ impl Client {
             let (first, rest) = answered.split_first("scan", chunk_timeout)?;
             let (header, evidence) =
                 client.begin_stream(&rest.endpoint, first.header, first.evidence, consistency.level)?;
+            client.review_evidence(&rest.endpoint, plan.route, &evidence);
             // The message with the header is not a chunk, unless it has pairs.
             let chunks = stream::iter((!first.kvs.is_empty()).then(|| Ok(pairs(first.kvs))));
             let chunks = chunks.chain(rest.into_chunks().map_ok(|chunk| pairs(chunk.kvs)));

@@ -163,7 +163,7 @@ fn evidence(served_by: u64, level: Level) -> Evidence {
         leader_id: None,
         read_index: None,
         staleness_bound: None,
-        leader_contact_age: None,
+        leader_contact_age: Some(Duration::ZERO),
         waited: Waited::default(),
     }
 }

@@ -55,6 +55,8 @@ struct Rank {
     doubt_for_leader: Doubt,
     /// How well the member's role suits the route.
     tier: u8,
+    /// Whether the member has lost its leader. This does not count for [`Route::Leader`], because only reads keep it current.
+    cut_off: bool,
     /// The round-trip time, which counts only for [`Route::Nearest`].
     round_trip: Duration,
     advertised: bool,
@@ -90,6 +92,8 @@ pub(crate) struct ClusterView {
     term: u64,
     /// The end of the longest backoff that an overloaded member has asked for.
     backoff_until: Option<Instant>,
+    /// When the client last began to look for members that are cut off.
+    surveyed: Option<Instant>,
 }
 
 impl ClusterView {
@@ -133,6 +137,15 @@ impl ClusterView {
 
     pub fn learn_eventual_revision(&mut self, revision: u64) {
         self.eventual_revision = self.eventual_revision.max(revision);
+    }
+
+    /// Records that a survey begins, and returns true, unless the last one began less than `interval` ago.
+    pub fn begin_survey(&mut self, interval: Duration, now: Instant) -> bool {
+        let is_due = self.surveyed.is_none_or(|at| now >= at + interval);
+        if is_due {
+            self.surveyed = Some(now);
+        }
+        is_due
     }
 
     pub fn hedge_budget(&mut self, work: Work) -> &mut HedgeBudget {
@@ -273,6 +286,7 @@ impl ClusterView {
             down: is_down || has_wrong_role || is_avoided && !is_for_leader,
             doubt_for_leader: if is_detour_useful { doubt } else { Doubt::None },
             tier,
+            cut_off: !is_for_leader && state.is_cut_off(),
             round_trip: state.round_trip().filter(|_| route == Route::Nearest).unwrap_or(Duration::MAX),
             advertised: endpoint.is_advertised(),
             doubt,

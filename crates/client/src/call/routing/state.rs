@@ -29,6 +29,8 @@ pub(crate) enum Observation {
     Identified,
     /// The member said whether it has a leader.
     HasLeader(bool),
+    /// A survey has found whether the member lacks a leader that another member has.
+    CutOff(bool),
     /// The member responded, if only with an error.
     Responded,
     /// A call succeeded.
@@ -97,6 +99,8 @@ pub(crate) struct EndpointState {
     availability: Availability,
     /// Whether a member of this cluster has ever stated its id here.
     is_proven: bool,
+    /// Whether the last survey found the member without the leader that another member has.
+    is_cut_off: bool,
     /// When the member last responded on the current connection. An accepted connection does not count, because the
     /// kernel accepts it even if the process is frozen.
     responded: Option<Instant>,
@@ -144,6 +148,7 @@ impl EndpointState {
             Observation::HasLeader(false) => {
                 self.availability = Availability::Leaderless { until: now + LEADERLESS_FOR }
             }
+            Observation::CutOff(is_cut_off) => self.is_cut_off = is_cut_off,
             Observation::Responded => self.hear(now),
             Observation::Paced(work, sign) => {
                 self.paces[work as usize].record(sign, now);
@@ -237,6 +242,10 @@ impl EndpointState {
 
     pub fn is_leaderless(&self, now: Instant) -> bool {
         matches!(self.availability, Availability::Leaderless { until } if now < until)
+    }
+
+    pub fn is_cut_off(&self) -> bool {
+        self.is_cut_off
     }
 
     /// Whether a call would probably fail here.

@@ -67,6 +67,20 @@ fn reads_without_a_route_are_spread_round_robin() {
 }
 
 #[test]
+fn a_member_that_is_cut_off_serves_reads_last_however_near_it_is() {
+    let mut view = cluster();
+    view.endpoint("a:1").record(Observation::RoundTrip(Some(Duration::ZERO)), now());
+    view.endpoint("a:1").record(Observation::CutOff(true), now());
+    assert_eq!(order(&mut view, Route::Any), ["b:1", "c:1", "a:1"]);
+    assert_eq!(order(&mut view, Route::Nearest), ["b:1", "c:1", "a:1"]);
+    assert_eq!(order(&mut view, Route::Follower), ["c:1", "a:1", "b:1"]);
+    assert_eq!(order(&mut view, Route::Member(1)), ["a:1"]);
+
+    view.endpoint("a:1").record(Observation::CutOff(false), now());
+    assert_eq!(order(&mut view, Route::Nearest)[0], "a:1");
+}
+
+#[test]
 fn the_leader_is_tried_first() {
     assert_eq!(order(&mut cluster(), Route::Leader), ["b:1", "c:1", "a:1"]);
     assert_eq!(order(&mut new_view(), Route::Leader).len(), 3, "any member may be the leader");
