@@ -7,6 +7,7 @@ mod errors;
 mod exactly_once;
 mod failed_starts;
 mod faults;
+mod follower_watch;
 mod internals;
 mod lease_ids;
 mod lifecycle;
@@ -20,6 +21,7 @@ mod service;
 mod states;
 mod vacated_leases;
 mod waiting;
+mod weak_reads;
 mod working_directory;
 
 use crate::support::embedded::start;

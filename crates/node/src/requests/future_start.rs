@@ -3,7 +3,7 @@
 //!
 //! This member may merely lag, so only a linearizable read counts as proof. Without a quorum, the watch goes on.
 
-use std::{future::pending, time::Duration};
+use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, stream};
 use quorate_types::{Error, Revision};
@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::watches::WatchOutputs;
 use crate::Node;
 
-/// How long the start of a watch waits for the proof, so that the request itself can fail. A client takes a much longer
+/// The longest time that the start of a watch waits for the proof, so that the request itself can fail. A client takes a much longer
 /// silence for a failure of this member.
 const START_DELAY_MAX: Duration = Duration::from_millis(150);
 
@@ -27,17 +27,19 @@ impl Node {
             return outputs;
         }
 
-        let mut proof = self.clone().prove_future(start).boxed();
+        let mut proof = self.clone().prove_future(start).boxed().fuse();
         let checked = async move {
-            if let Ok(error) = timeout(START_DELAY_MAX, &mut proof).await {
-                return stream::iter([Err(error)]).boxed();
+            match timeout(START_DELAY_MAX, &mut proof).await {
+                Ok(Some(error)) => return stream::iter([Err(error)]).boxed(),
+                Ok(None) => return outputs,
+                Err(_) => {}
             }
 
             let later = stream::unfold(Some((proof, outputs)), async |state| {
                 let (mut proof, mut outputs) = state?;
                 tokio::select! {
                     biased;
-                    error = &mut proof => Some((Err(error), None)),
+                    Some(error) = &mut proof => Some((Err(error), None)),
                     output = outputs.next() => Some((output?, Some((proof, outputs)))),
                 }
             });
@@ -52,20 +54,26 @@ impl Node {
         (start > current + 1).then_some(Error::FutureRevision { requested: start, current })
     }
 
-    /// Resolves if this member is still behind `start` after it has caught up with the leader. Otherwise it never does.
-    async fn prove_future(self, start: Revision) -> Error {
+    /// Returns an error if this member is still behind `start` after it has caught up with the leader, and `None` as soon as
+    /// it is no longer behind.
+    async fn prove_future(self, start: Revision) -> Option<Error> {
         while self.future_error(start).is_some() {
             // The read holds a permit, so it must not depend on a client that polls its stream.
             let node = self.inner.clone();
-            let read =
-                async move { node.reads.catch_up_with_leader(&node.base.begin_internal(READ_TIMEOUT)).await };
+            let catch_up = async move {
+                let call = node.base.begin_internal(READ_TIMEOUT);
+                tokio::select! {
+                    biased;
+                    Ok(()) = node.applied.wait_for_revision(start - 1, &call) => Ok(()),
+                    read = node.reads.catch_up_with_leader(&call) => read,
+                }
+            };
 
-            match quorate_common::task::in_task(read.boxed()).await.map(|()| self.future_error(start)) {
-                Ok(Some(error)) => return error,
-                Ok(None) => break,
+            match quorate_common::task::in_task(catch_up.boxed()).await {
+                Ok(()) => return self.future_error(start),
                 Err(_) => sleep(RETRY_PAUSE).await,
             }
         }
-        pending().await
+        None
     }
 }
