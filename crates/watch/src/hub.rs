@@ -219,6 +219,11 @@ impl Hub {
         self.shared.slots.count()
     }
 
+    /// The last revision that was delivered to the synced subscriptions.
+    pub fn dispatched(&self) -> Revision {
+        self.shared.dispatched()
+    }
+
     /// The total size of the events that watches have not sent yet.
     pub fn buffered_bytes(&self) -> usize {
         self.shared.budget.held()

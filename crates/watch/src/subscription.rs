@@ -114,6 +114,8 @@ pub struct Inbox {
     pub sync: SyncState,
     /// Whether a requested progress report is still pending.
     pub progress_requested: bool,
+    /// Whether the watch has sent everything that it has taken from here, or has found by itself.
+    pub is_waiting: bool,
     groups: VecDeque<Group>,
     bytes: usize,
 }
@@ -145,6 +147,7 @@ impl Subscription {
         let inbox = Inbox {
             sync: SyncState::Unsynced { next },
             progress_requested: false,
+            is_waiting: false,
             groups: VecDeque::new(),
             bytes: 0,
         };
@@ -235,6 +238,12 @@ impl ProgressRequest {
     pub fn send(&self) {
         self.subscription.inbox.lock().progress_requested = true;
         self.subscription.changed.notify_one();
+    }
+
+    /// Whether the watch has sent all matching events that were dispatched before this call.
+    pub fn is_idle(&self) -> bool {
+        let inbox = self.subscription.inbox.lock();
+        inbox.is_waiting && inbox.groups.is_empty() && matches!(inbox.sync, SyncState::Synced { .. })
     }
 }
 

@@ -129,6 +129,30 @@ async fn output(watcher: &mut Watcher) -> String {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_watch_is_idle_only_once_it_has_sent_every_dispatched_event() {
+    let mut store = Store::new().dispatching();
+    store.put("a", "0");
+    let mut watcher = store.watch(from(KeyRange::key("a"), 1));
+    let progress = watcher.progress_request();
+
+    assert_eq!(output(&mut watcher).await, "created 0");
+    assert!(!progress.is_idle(), "it has yet to catch up");
+    assert_eq!(output(&mut watcher).await, "2: a=0");
+    assert_eq!(output(&mut watcher).await, "nothing");
+    assert!(progress.is_idle());
+
+    let revision = store.put("a", "1");
+    while store.hub.dispatched() < revision {
+        tokio::task::yield_now().await;
+    }
+    assert!(!progress.is_idle(), "an event is in its inbox");
+    assert_eq!(output(&mut watcher).await, "3: a=1");
+    assert!(!progress.is_idle(), "more parts of the revision could follow");
+    assert_eq!(output(&mut watcher).await, "nothing");
+    assert!(progress.is_idle());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_watch_receives_its_keys_in_order_and_a_transaction_as_one_revision() {
     let mut store = Store::new().dispatching();
     store.put("a", "0");

@@ -7,11 +7,15 @@
 //! The stream has no deadline. It ends when the client cancels it, when no watch is left and the client has
 //! closed its side of the stream, or when the member stops.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    pin::Pin,
+    time::Duration,
+};
 
 use futures::{
     FutureExt, StreamExt,
-    future::{self, AbortHandle, BoxFuture, FusedFuture},
+    future::{self, AbortHandle, BoxFuture, FusedFuture, OptionFuture},
     stream::{self, BoxStream, SelectAll, abortable},
 };
 use quorate_common::pb::{
@@ -21,16 +25,26 @@ use quorate_common::pb::{
 use quorate_node::{Node, RevisionLimit};
 use quorate_store::state::Need;
 use quorate_types::{Error, Header, Limit, Revision, Watch};
-use quorate_watch::{Output, ProgressRequest};
-use tokio::sync::watch;
-use tonic::{Request, Response, Status, Streaming};
+use quorate_watch::{Output, PROGRESS_INTERVAL_MIN, ProgressRequest};
+use tokio::{
+    sync::watch,
+    time::{Instant, Sleep, sleep_until},
+};
+use tonic::{Request, Status, Streaming};
 
-use crate::{Handlers, Messages, Reply, context::RpcContext};
+use crate::{
+    Handlers, Messages, Reply,
+    context::RpcContext,
+    large::{Builder, encode},
+};
 
 /// The size limit per revision for a watch without `fragment`, where a revision must fit in one
 /// response. gRPC clients accept 4 MiB per message by default.
 const REVISION_LIMIT: RevisionLimit =
     RevisionLimit { name: Limit::UnfragmentedRevisionBytes, bytes: 4 << 20 };
+
+/// Longer intervals of shared progress reports are shortened to this, so that they cannot overflow an `Instant`.
+const SHARED_INTERVAL_MAX: Duration = Duration::from_secs(24 * 3600);
 
 #[tonic::async_trait]
 impl v1::watch_server::Watch for Handlers {
@@ -38,11 +52,12 @@ impl v1::watch_server::Watch for Handlers {
 
     async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> Reply<Self::WatchStream> {
         let (call, requests) = RpcContext::split(request)?;
+        let builder = Builder::new(&self.node, call.memory());
         let watches = Multiplexer::new(self.node(&call), call, requests);
         let responses = stream::try_unfold(watches, |mut watches| async {
             Ok(watches.next().await?.map(|response| (response, watches)))
         });
-        Ok(Response::new(responses.boxed()))
+        Ok(encode::streaming(builder, responses.boxed(), |response| response.events.len()))
     }
 }
 
@@ -60,6 +75,8 @@ struct Multiplexer {
     /// Completes when the member closes its watches.
     watches_closed: future::Fuse<BoxFuture<'static, ()>>,
     touch_alerts: watch::Receiver<()>,
+    /// The timer of the next shared progress report, if a watch has asked for those.
+    shared_report: Option<Pin<Box<Sleep>>>,
 }
 
 struct OpenWatch {
@@ -69,6 +86,8 @@ struct OpenWatch {
     created: bool,
     /// Whether the last progress report had `out_of_touch`.
     is_warned: bool,
+    /// The watch's progress interval, if the stream's shared reports replace its own.
+    shared_interval: Option<Duration>,
 }
 
 enum Event {
@@ -76,6 +95,7 @@ enum Event {
     RequestsEnded,
     Output(u64, Result<Output, Error>),
     TouchAlert,
+    SharedReportDue,
     Stopping,
 }
 
@@ -91,6 +111,7 @@ impl Multiplexer {
             watches: BTreeMap::new(),
             last_id: 0,
             ready: VecDeque::new(),
+            shared_report: None,
         }
     }
 
@@ -109,6 +130,7 @@ impl Multiplexer {
                 Event::Request(request) => self.handle(request?).await,
                 Event::Output(id, output) => self.respond(id, output),
                 Event::TouchAlert => self.report_touch(),
+                Event::SharedReportDue => self.report_shared_progress(),
                 Event::RequestsEnded | Event::Stopping => {}
             }
         }
@@ -121,6 +143,7 @@ impl Multiplexer {
             }
             Some((id, output)) = self.outputs.next() => Event::Output(id, output),
             Ok(()) = self.touch_alerts.changed() => Event::TouchAlert,
+            Some(()) = OptionFuture::from(self.shared_report.as_mut()) => Event::SharedReportDue,
             () = &mut self.watches_closed, if !self.watches_closed.is_terminated() => Event::Stopping,
         }
     }
@@ -151,13 +174,24 @@ impl Multiplexer {
             let retry_after = self.node.config().default_timeout;
             return Err(Error::Overloaded { what, limit: limit as u64, retry_after });
         }
+
         let revision_limit = (!create.fragment).then_some(REVISION_LIMIT);
-        let watch = Watch::try_from(create)?;
+        let is_shared = create.shared_progress;
+        let mut watch = Watch::try_from(create)?;
+        // An interval that is too short stays in the watch, which is then refused.
+        let shared_interval =
+            watch.progress_interval.take_if(|interval| is_shared && *interval >= PROGRESS_INTERVAL_MIN);
+
         self.node.authorize(Need::Read(&watch.keys), self.call.part_deadline()).await?;
         let (outputs, progress) = self.node.open_watch(watch, revision_limit)?;
         let (outputs, abort) = abortable(outputs);
         self.outputs.push(outputs.map(move |output| (id, output)).boxed());
-        self.watches.insert(id, OpenWatch { progress, abort, created: false, is_warned: false });
+
+        let watch = OpenWatch { progress, abort, created: false, is_warned: false, shared_interval };
+        self.watches.insert(id, watch);
+        if let Some(interval) = shared_interval {
+            self.schedule_shared_report(interval);
+        }
         Ok(())
     }
 
@@ -194,6 +228,41 @@ impl Multiplexer {
         for watch in self.watches.values().filter(|watch| watch.is_warned != is_out_of_touch) {
             watch.progress.send();
         }
+    }
+
+    /// Makes sure that a shared progress report is sent within `interval`.
+    fn schedule_shared_report(&mut self, interval: Duration) {
+        let due = Instant::now() + interval.min(SHARED_INTERVAL_MAX);
+        if self.shared_report.as_ref().is_none_or(|timer| due < timer.deadline()) {
+            self.shared_report = Some(Box::pin(sleep_until(due)));
+        }
+    }
+
+    /// Reports the progress of all idle watches that share their reports in one response, without waking them. The
+    /// busy ones report by themselves, so that a watch that is catching up holds no other back.
+    fn report_shared_progress(&mut self) {
+        self.shared_report = None;
+        let Some(interval) = self.watches.values().filter_map(|watch| watch.shared_interval).min() else {
+            return;
+        };
+        self.schedule_shared_report(interval);
+
+        // Read the revision first. A watch that is idle afterwards has sent every event up to it.
+        let revision = self.node.dispatched_revision();
+        let mut busy_watch_ids = Vec::new();
+        for (id, watch) in &self.watches {
+            if watch.shared_interval.is_some() && !watch.progress.is_idle() {
+                watch.progress.send();
+                busy_watch_ids.push(*id);
+            }
+        }
+
+        self.ready.push_back(v1::WatchResponse {
+            progress: true,
+            out_of_touch: self.node.is_out_of_touch(),
+            busy_watch_ids,
+            ..self.response_at(0, revision, "")
+        });
     }
 
     /// Queues the response for one output of a watch, unless the watch was cancelled.
