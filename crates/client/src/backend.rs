@@ -16,7 +16,12 @@ use quorate_types::{
 use tokio::sync::Notify;
 
 use crate::streams::{ScanAnswer, WatchStream};
-pub use crate::{abandoned::Abandoned, holders::Holders, streams::started_watch, turns::Turns};
+pub use crate::{
+    abandoned::Abandoned,
+    holders::Holders,
+    streams::{Liveness, started_watch},
+    turns::Turns,
+};
 
 /// The timeout of a call, unless the call or the store sets another.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,6 +55,15 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Starts a watch, which also reports its progress whenever `prompt` is notified.
     fn watch_with(&self, watch: Watch, prompt: Option<Arc<Notify>>) -> Reply<'_, WatchStream>;
+
+    /// Starts a watch, and also returns its liveness. A member's own watch is live while it runs, because a read on that
+    /// member could see nothing newer.
+    fn watch_with_liveness(&self, watch: Watch) -> Reply<'_, (WatchStream, Liveness)> {
+        Box::pin(async move {
+            let liveness: Liveness = Box::new(|| true);
+            Ok((self.watch_with(watch, None).await?, liveness))
+        })
+    }
 
     /// Grants a lease with an id of the caller's choice, and runs a transaction that uses it, in one round of
     /// replication. After a refusal, make the two writes separately, which gives each its own error.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{FutureExt, future::BoxFuture};
+use futures::{FutureExt, TryFutureExt, future::BoxFuture};
 use quorate_common::env::{Env, Moment};
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Granted, KeptAlive, KeyValue, LeaseId,
@@ -15,6 +15,7 @@ use tokio::{sync::Notify, time::Instant};
 use crate::{
     Client, ScanAnswer, WatchStream,
     backend::{Abandoned, Backend, Reply, Turns},
+    streams::Liveness,
 };
 
 impl Backend for Client {
@@ -78,7 +79,11 @@ impl Backend for Client {
     }
 
     fn watch_with(&self, watch: Watch, prompt: Option<Arc<Notify>>) -> Reply<'_, WatchStream> {
-        self.start_watch(watch, prompt.unwrap_or_default())
+        self.start_watch(watch, prompt).map_ok(|(updates, _)| updates).boxed()
+    }
+
+    fn watch_with_liveness(&self, watch: Watch) -> Reply<'_, (WatchStream, Liveness)> {
+        self.start_watch(watch, None)
     }
 
     fn env(&self) -> &Env {

@@ -21,6 +21,10 @@ use quorate_types::{Error, Evidence, Header, KeyValue, WatchUpdate};
 /// ```
 pub type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchUpdate, Error>> + Send>>;
 
+/// Returns whether a watch is live: a member has confirmed it, has recently been heard from, and is in touch with its
+/// cluster. A watch that is not live may be silent although its keys change.
+pub type Liveness = Box<dyn Fn() -> bool + Send + Sync>;
+
 /// Builds a started watch from its first update and the later ones. The client
 /// and the node both use it, so that they report each error in the same place.
 pub fn started_watch(first: Result<WatchUpdate, Error>, rest: WatchStream) -> Result<WatchStream, Error> {

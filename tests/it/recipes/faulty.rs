@@ -17,7 +17,7 @@ use quorate::Node;
 use quorate_client::{
     ScanAnswer,
     api::{Api, KvApi, LeaseApi, WatchApi, WatchStream},
-    backend::{Backend, Reply},
+    backend::{Backend, Liveness, Reply},
 };
 use quorate_common::env::Env;
 use quorate_types::{
@@ -36,6 +36,7 @@ struct Faults {
     grant_delay: Mutex<Duration>,
     shutting_down: AtomicBool,
     watches_full: AtomicBool,
+    watches_deaf: AtomicBool,
     leases_stalled: AtomicBool,
     lagging: AtomicBool,
     compacting: AtomicBool,
@@ -84,6 +85,11 @@ impl Faulty {
     /// Makes the node refuse new watches.
     pub fn set_watches_full(&self, full: bool) {
         self.faults.watches_full.store(full, Ordering::SeqCst);
+    }
+
+    /// Makes all watches say that they are not live, as while they look for another member.
+    pub fn set_watches_deaf(&self, deaf: bool) {
+        self.faults.watches_deaf.store(deaf, Ordering::SeqCst);
     }
 
     /// Makes new keep-alives and revocations hang forever, as behind a broken link.
@@ -241,6 +247,14 @@ impl Backend for Faulty {
                 Some(revisions) => updates.take(1 + revisions).chain(stream::pending()).boxed(),
                 None => updates,
             })
+        })
+    }
+
+    fn watch_with_liveness(&self, watch: Watch) -> Reply<'_, (WatchStream, Liveness)> {
+        Box::pin(async move {
+            let faults = self.faults.clone();
+            let liveness: Liveness = Box::new(move || !faults.watches_deaf.load(Ordering::SeqCst));
+            Ok((Backend::watch_with(self, watch, None).await?, liveness))
         })
     }
 

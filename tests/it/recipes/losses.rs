@@ -148,6 +148,27 @@ async fn a_member_that_lags_refuses_or_compacts_causes_no_loss() -> Result<(), E
     Ok(())
 }
 
+#[test_tag::tag(long)]
+#[tokio::test]
+async fn a_holder_reads_its_key_only_while_its_watch_is_not_live() -> Result<(), Error> {
+    let nodes = Nodes::on_idle_time().await;
+    let store = Faulty::new(nodes.node(1));
+    store.stall_watches_after(0);
+    let ttl = Duration::from_secs(2);
+    let guard = store.lock_with(LockOptions { ttl, ..LockOptions::new("job") }).await?;
+    sleep(WATCHING).await;
+
+    store.take_calls();
+    nodes.node(0).delete(guard.owner_key().clone()).await?;
+    sleep(2 * ttl).await;
+    assert!(!store.take_calls().contains(&"range"), "the watch claims to be live");
+
+    store.set_watches_deaf(true);
+    let loss = timeout(ttl + Duration::from_secs(1), loss_of(&guard)).await;
+    assert_eq!(loss, Ok(Some(Loss::KeyDeleted)));
+    Ok(())
+}
+
 #[test_tag::tag(slow)]
 #[tokio::test]
 async fn a_holder_follows_its_key_through_a_failover() -> Result<(), Error> {

@@ -42,9 +42,9 @@ pub const CLIENT: Layers = Layers(&[
     ("call/", "erased srv login connect"),
     ("call/silence/", "decision mod"),
     ("call/reach/", "decision mod"),
-    ("call/", "hedge nearest session mod"),
+    ("call/", "hedge nearest cut_off session mod"),
     ("rpc/", "write kv renewals lease auth cluster import scan backup history mod"),
-    ("watch/", "cursor mailbox stream resume mod"),
+    ("watch/", "cursor mailbox search table stream open resume mod"),
     (
         "requests/",
         "answer steps read cut_reads write ttl_put ttl update watch ready mirror register lease lock leader",

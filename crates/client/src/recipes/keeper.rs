@@ -359,7 +359,7 @@ impl SharedLease {
 
             // From now on, other programs have had time to learn the lease's id.
             self.may_have_other_keys.store(true, SeqCst);
-            until_entry_gone(&self.api, &guard).await;
+            until_entry_gone(&self.api, &guard, self.ttl).await;
 
             // If the key was deleted because its lease ended, this keep-alive fails and records `LeaseEnded` as the
             // cause of the loss. The first recorded cause wins.

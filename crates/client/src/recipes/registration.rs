@@ -191,7 +191,7 @@ impl RegisteredKey {
                 |found: Option<&KeyValue>| found.is_some_and(|kv| (kv.lease == lease) == is_own);
             tokio::select! {
                 () = self.lease.ended(), if is_own => {}
-                () = follow(self.lease.api(), &self.put.key, has_same_owner) => {}
+                () = follow(self.lease.api(), &self.put.key, self.lease.ttl(), has_same_owner) => {}
             }
 
             // Stop reporting the key as registered before the put, which may take long.

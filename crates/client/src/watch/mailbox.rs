@@ -49,9 +49,9 @@ impl Mailbox {
         let bytes = response.encoded_len();
         let mut queue = self.queue.lock();
         let is_full = queue.responses.len() >= RESPONSES_MAX || queue.bytes + bytes > BYTES_MAX;
-        // Accept the remaining fragments of a revision, and any response if the queue is empty. Otherwise the
-        // watch could never get past a revision that exceeds the limits.
-        let accepted = !is_full || queue.is_partial || queue.responses.is_empty();
+        // Accept the remaining fragments of a revision, and any response if the queue holds at most a shared report.
+        // Otherwise the watch could never get past a revision that exceeds the limits.
+        let accepted = !is_full || queue.is_partial || queue.bytes == 0;
         if accepted {
             queue.is_partial = response.fragment;
             queue.bytes += bytes;
@@ -61,6 +61,24 @@ impl Mailbox {
         }
         self.changed.notify_one();
         accepted
+    }
+
+    /// Queues a progress report that several watches share. It replaces an unread report at the end of the queue, so it
+    /// always fits. Unless `wakes` is set, the reader finds it with the next response or interruption.
+    pub fn push_shared_progress(&self, header: &v1::Header, wakes: bool) {
+        let mut queue = self.queue.lock();
+        match queue.responses.back_mut() {
+            Some((last, _)) if last.progress => last.header = Some(header.clone()),
+            _ => {
+                let header = Some(header.clone());
+                let report = v1::WatchResponse { header, progress: true, ..v1::WatchResponse::default() };
+                queue.responses.push_back((report, 0));
+            }
+        }
+
+        if wakes {
+            self.changed.notify_one();
+        }
     }
 
     /// Closes the queue. Responses that are already queued can still be read.

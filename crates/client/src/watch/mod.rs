@@ -9,14 +9,20 @@
 //!   full, the watch is cancelled, then resumed once the reader has caught up.
 //! - An idle stream asks for progress. It moves to another member if its own has lost contact with the cluster, or is
 //!   silent. Calls and watches share that judgement (`call/silence`).
+//! - One progress report of the stream covers all its idle watches (`table`).
+//! - A watch that its member has no room for tries the other members, on further streams (`search`). The client's
+//!   other watches stay where they are.
 //!
 //! The call returns once a member has started the watch, and fails if none does within the client's timeout.
-//! From then on, the watch retries temporary errors forever.
+//! From then on, the watch retries through any outage, and ends with `Overloaded` if no member has room for it.
 
 mod cursor;
 mod mailbox;
+mod open;
 mod resume;
+mod search;
 mod stream;
+mod table;
 
 use std::sync::Arc;
 
@@ -24,22 +30,23 @@ use futures::future::BoxFuture;
 use quorate_types::{Error, Watch};
 use tokio::sync::Notify;
 
+pub(super) use self::open::WatchStreams;
 use self::resume::ResumingWatch;
-pub(super) use self::stream::SharedStream;
 use super::Client;
-use crate::streams::{WatchStream, started_watch};
+use crate::streams::{Liveness, WatchStream, started_watch};
 
 impl Client {
     /// Starts a watch that asks its member for its progress whenever `prompt` is notified.
     pub(crate) fn start_watch(
         &self,
         watch: Watch,
-        prompt: Arc<Notify>,
-    ) -> BoxFuture<'_, Result<WatchStream, Error>> {
+        prompt: Option<Arc<Notify>>,
+    ) -> BoxFuture<'_, Result<(WatchStream, Liveness), Error>> {
         self.in_task(move |client| async move {
             let mut watch = ResumingWatch::new(client, watch, prompt);
             let first = watch.start().await;
-            started_watch(first, watch.into_stream())
+            let liveness = watch.liveness();
+            Ok((started_watch(first, watch.into_stream())?, liveness))
         })
     }
 }

@@ -1,7 +1,6 @@
-//! The stream to a single member, shared by all of a client's watches.
+//! The stream to a single member, which many watches share.
 
 use std::{
-    collections::BTreeMap,
     future::pending,
     pin::pin,
     sync::{Arc, Weak},
@@ -9,34 +8,27 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_common::pb::convert::{self, RequestKind};
-use quorate_types::{CallOptions, Error, Route};
+use quorate_types::Error;
 use tokio::{
     sync::{Notify, mpsc},
     time::{Instant, timeout},
 };
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::mailbox::{Interruption, Mailbox};
+use super::{
+    mailbox::{Interruption, Mailbox},
+    table::{Reports, Table},
+};
 use crate::{
     Client, Inner,
     call::{
-        Attempts,
         pace::Work,
         retry::Kind,
         silence::{PendingAnswer, not_responding},
     },
-    connection::{
-        Connection, not_connected,
-        services::ANSWER_BYTES_MAX,
-        token::{Token, request_with},
-    },
-    pb::v1::{self, watch_client::WatchClient, watch_request},
+    connection::{Connection, not_connected, token::Token},
+    pb::v1::{self, watch_request},
 };
-
-/// The maximum number of requests that are queued for the member. New watches wait for a slot.
-const REQUESTS_MAX: usize = 64;
 
 /// How long a stream may be idle before its member is sent a progress request.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
@@ -51,14 +43,12 @@ const ISOLATION_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// A stream without watches is closed after this many [`IDLE_INTERVAL`] intervals.
 const IDLE_INTERVALS_MAX: u32 = 5;
 
-/// How long a failure to open a stream is cached, so that the other watches do not each repeat the attempt.
-const FAILURE_CACHE_TTL: Duration = Duration::from_millis(20);
-
-/// The client's most recently opened stream, or the time and cause of the failure to open it.
-pub(crate) type SharedStream = Option<Result<Arc<MemberStream>, (Instant, Error)>>;
+/// The watches of a stream are not live once it has been silent for this long, which is a whole [`IDLE_INTERVAL`] after
+/// a progress request.
+const LIVE_SILENCE_MAX: Duration = IDLE_INTERVAL.saturating_mul(2);
 
 /// A stream to one member.
-pub(crate) struct MemberStream {
+pub(super) struct MemberStream {
     connection: Arc<Connection>,
     /// The token that the stream was opened with, and that counts for all its watches.
     token: Option<Token>,
@@ -73,100 +63,33 @@ pub(crate) struct MemberStream {
 
 #[derive(Default)]
 struct Watches {
-    mailboxes: BTreeMap<u64, Arc<Mailbox>>,
-    last_id: u64,
+    table: Table,
+    /// The watches whose cancellation has not found room in the queue of requests yet.
+    to_cancel: Vec<u64>,
+    touch: Touch,
+    /// Whether any progress report has come without `out_of_touch`.
+    has_been_in_touch: bool,
+    /// When the last response arrived.
+    heard_at: Option<Instant>,
     /// When the first request since the last response was sent.
     asked_at: Option<Instant>,
     /// The error that closed the stream, or `None` while it is open.
     ended: Option<Error>,
 }
 
+/// Whether a member is in touch with its cluster. Only a progress report says that.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Touch {
+    #[default]
+    Unknown,
+    Asked,
+    In,
+    Out,
+}
+
 impl Client {
-    /// Returns the current stream, or opens one to the next member.
-    pub(super) async fn watch_stream(&self) -> Result<Arc<MemberStream>, Error> {
-        let mut shared = self.inner.watch_stream.lock().await;
-        match &*shared {
-            Some(Ok(stream)) if stream.watches.lock().ended.is_none() => return Ok(stream.clone()),
-            Some(Err((at, error))) if at.elapsed() < FAILURE_CACHE_TTL => return Err(error.clone()),
-            _ => {}
-        }
-        self.refresh_if_old();
-        let plan = self.plan(Kind::Read, Route::Any, CallOptions::default())?;
-        let token = self.token_by(plan.deadline).await?;
-        // Connecting gets half of the remaining time. It must fail before the caller's wait for the watch to start
-        // times out, or the caller would see a bare timeout instead of the connection error.
-        let options = CallOptions { timeout: Some(plan.remaining() / 2), ..CallOptions::default() };
-        let plan = self.plan(Kind::Read, Route::Any, options)?;
-        let opened = match self.reach(&plan, &mut Attempts::default(), token.as_ref()).await {
-            Ok(connection) => match self.open_watch_stream(&connection, token.clone()).await {
-                // This failure is not cached, because the next attempt has a new token.
-                Err(error)
-                    if self.inner.tokens.discard_after(&error, &connection.address, token.as_ref()) =>
-                {
-                    return Err(error);
-                }
-                Err(error) => {
-                    self.view().learn_error(&connection.address, &error, Instant::now());
-                    Err(self.unless_stray(&connection.address, error))
-                }
-                opened => opened,
-            },
-            Err(error) => Err(error),
-        };
-        *shared = Some(opened.clone().map_err(|error| (Instant::now(), error)));
-        opened
-    }
-
-    async fn open_watch_stream(
-        &self,
-        connection: &Arc<Connection>,
-        token: Option<Token>,
-    ) -> Result<Arc<MemberStream>, Error> {
-        let limit = self.inner.settings.connect_timeout;
-        let endpoint = &connection.address;
-        let cluster = self.view().cluster();
-        let (sender, requests) = mpsc::channel(REQUESTS_MAX);
-        let mut service =
-            WatchClient::new(connection.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
-        let request = request_with(token.as_ref(), cluster, ReceiverStream::new(requests));
-
-        let silence = self.until_watch_is_silent(connection, token.as_ref(), Instant::now());
-        let opened = tokio::select! {
-            biased;
-            opened = timeout(limit, service.watch(request)) => opened,
-            () = silence, if self.inner.has_several_endpoints => {
-                self.disconnect(connection);
-                return Err(not_responding(endpoint));
-            }
-        };
-
-        let opened = match opened {
-            Ok(opened) => opened.map_err(|status| convert::from_status(&status, endpoint, RequestKind::Read)),
-            Err(_) => {
-                let why = format!("connected, but no answer within {} ms", limit.as_millis());
-                Err(not_connected(endpoint, why))
-            }
-        };
-        if opened.as_ref().is_err_and(|error| error.refusal().is_none()) {
-            self.disconnect(connection);
-        }
-        let responses = opened?.into_inner();
-
-        let stream = Arc::new(MemberStream {
-            connection: connection.clone(),
-            token,
-            opened: Instant::now(),
-            requests: sender,
-            watches: Mutex::default(),
-            asked: Notify::new(),
-            left: Notify::new(),
-        });
-        tokio::spawn(receive(Arc::downgrade(&self.inner), stream.clone(), responses));
-        Ok(stream)
-    }
-
     /// Resolves when a member that has owed a watch stream a response `since` that time is silent, and records that.
-    async fn until_watch_is_silent(
+    pub(super) async fn until_watch_is_silent(
         &self,
         connection: &Arc<Connection>,
         token: Option<&Token>,
@@ -208,7 +131,8 @@ async fn receive(
             }
             Ok(Ok(None)) => break stream.connection_error("the stream has ended"),
             Ok(Err(status)) => {
-                break convert::from_status(&status, &stream.connection.address, RequestKind::Read);
+                let Some(client) = client.upgrade().map(|inner| Client { inner }) else { return };
+                break client.failure_of(&status, stream.address(), Kind::Read).error().clone();
             }
             Err(_) => {
                 silent_intervals += 1;
@@ -231,6 +155,35 @@ fn with_choice(client: &Weak<Inner>) -> Option<Client> {
 }
 
 impl MemberStream {
+    /// Starts the task that receives the responses of a newly opened stream.
+    pub(super) fn start(
+        client: &Client,
+        connection: Arc<Connection>,
+        token: Option<Token>,
+        requests: mpsc::Sender<v1::WatchRequest>,
+        responses: Streaming<v1::WatchResponse>,
+    ) -> Arc<MemberStream> {
+        let stream = Arc::new(MemberStream {
+            connection,
+            token,
+            opened: Instant::now(),
+            requests,
+            watches: Mutex::default(),
+            asked: Notify::new(),
+            left: Notify::new(),
+        });
+        tokio::spawn(receive(Arc::downgrade(&client.inner), stream.clone(), responses));
+        stream
+    }
+
+    pub(super) fn address(&self) -> &str {
+        &self.connection.address
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.watches.lock().ended.is_none()
+    }
+
     /// Resolves when a call has found this stream's member silent.
     async fn until_overtaken(&self, client: &Weak<Inner>) {
         let Some(found_silent) = with_choice(client).map(|client| client.inner.found_silent.clone()) else {
@@ -271,21 +224,25 @@ impl MemberStream {
     ///
     /// # Errors
     /// Fails if the stream is closed.
-    pub async fn subscribe(self: Arc<Self>, create: v1::WatchCreate) -> Result<Subscription, Error> {
+    pub(super) async fn subscribe(
+        self: Arc<Self>,
+        create: v1::WatchCreate,
+        reports: Reports,
+    ) -> Result<Subscription, Error> {
         let mailbox = Arc::new(Mailbox::default());
         let id = {
             let mut watches = self.watches.lock();
             if let Some(error) = &watches.ended {
                 return Err(error.clone());
             }
-            watches.last_id += 1;
-            let id = watches.last_id;
-            watches.mailboxes.insert(id, mailbox.clone());
-            id
+            watches.table.add(mailbox.clone(), reports)
         };
         self.expect_response();
         let subscription = Subscription { stream: self, id, mailbox };
-        let create = watch_request::Request::Create(v1::WatchCreate { watch_id: id, ..create });
+
+        let shared_progress = reports != Reports::Own;
+        let create =
+            watch_request::Request::Create(v1::WatchCreate { watch_id: id, shared_progress, ..create });
         let request = v1::WatchRequest { request: Some(create) };
         let sent = subscription.stream.requests.send(request).await;
         sent.map_err(|_| subscription.stream.connection_error("the stream has ended"))?;
@@ -308,16 +265,25 @@ impl MemberStream {
         if response.out_of_touch && self.opened.elapsed() >= ISOLATION_GRACE_PERIOD {
             return Err(Error::NotReady("it has lost contact with the other members".to_owned()));
         }
-        let is_cancelled = response.canceled;
+
         let mut watches = self.watches.lock();
         watches.asked_at = None;
-        let accepted = watches.mailboxes.get(&id).is_some_and(|mailbox| mailbox.push(response));
-        if is_cancelled || !accepted {
-            watches.mailboxes.remove(&id);
+        watches.heard_at = Some(Instant::now());
+        if response.progress {
+            watches.touch = if response.out_of_touch { Touch::Out } else { Touch::In };
+            watches.has_been_in_touch |= !response.out_of_touch;
         }
-        drop(watches);
-        if !is_cancelled && !accepted {
-            self.cancel(id);
+
+        if !watches.table.deliver(response) {
+            watches.to_cancel.push(id);
+        }
+        self.send_cancellations(&mut watches);
+
+        // A member that is cut off starts watches too, so none is live until the member has reported.
+        if watches.touch == Touch::Unknown && watches.table.shares_reports(id) {
+            watches.touch = Touch::Asked;
+            drop(watches);
+            self.request_progress(id);
         }
         Ok(())
     }
@@ -329,7 +295,7 @@ impl MemberStream {
     /// `Connection` if the member did not answer earlier requests.
     fn check_silence(&self, silent_intervals: u32) -> Result<bool, Error> {
         let mut watches = self.watches.lock();
-        let Some(id) = watches.mailboxes.keys().next().copied() else {
+        let Some(id) = watches.table.any_id() else {
             let is_idle = silent_intervals >= IDLE_INTERVALS_MAX;
             if is_idle {
                 watches.ended = Some(self.connection_error("the stream was idle"));
@@ -351,11 +317,16 @@ impl MemberStream {
         let _ = self.requests.try_send(v1::WatchRequest { request: Some(progress) });
     }
 
-    /// Cancels a watch on the member. If the queue is full, the next response for the watch triggers another
-    /// attempt.
-    fn cancel(&self, id: u64) {
-        let cancel = watch_request::Request::Cancel(v1::WatchCancel { watch_id: id });
-        let _ = self.requests.try_send(v1::WatchRequest { request: Some(cancel) });
+    /// Cancels watches on the member, as far as the queue has room. Each queued request gets a response, which triggers
+    /// another attempt.
+    fn send_cancellations(&self, watches: &mut Watches) {
+        while let Some(&watch_id) = watches.to_cancel.last() {
+            let cancel = watch_request::Request::Cancel(v1::WatchCancel { watch_id });
+            if self.requests.try_send(v1::WatchRequest { request: Some(cancel) }).is_err() {
+                return;
+            }
+            watches.to_cancel.pop();
+        }
     }
 
     /// Closes the stream for all its watches, and notes what `error` says about its member or its token.
@@ -371,9 +342,9 @@ impl MemberStream {
         let mailboxes = {
             let mut watches = self.watches.lock();
             watches.ended.get_or_insert_with(|| error.clone());
-            std::mem::take(&mut watches.mailboxes)
+            watches.table.take_all()
         };
-        for mailbox in mailboxes.values() {
+        for mailbox in mailboxes {
             mailbox.close(Interruption::StreamEnded(error.clone()));
         }
         self.left.notify_one();
@@ -385,14 +356,44 @@ impl MemberStream {
 }
 
 /// One watch on a stream. Dropping it cancels the watch on the member.
-pub(crate) struct Subscription {
+pub(super) struct Subscription {
     stream: Arc<MemberStream>,
     id: u64,
     /// Receives the responses.
     mailbox: Arc<Mailbox>,
 }
 
+/// A view of a subscription that does not keep it or its stream open.
+#[derive(Default)]
+pub(super) struct WeakSubscription {
+    stream: Weak<MemberStream>,
+    id: u64,
+}
+
+impl WeakSubscription {
+    /// Whether the member has confirmed the watch, is in touch with its cluster, and has recently been heard from.
+    pub fn is_live(&self) -> bool {
+        let Some(stream) = self.stream.upgrade() else { return false };
+        let watches = stream.watches.lock();
+        let is_heard = watches.heard_at.is_some_and(|at| at.elapsed() < LIVE_SILENCE_MAX);
+        is_heard && watches.touch == Touch::In && watches.table.is_confirmed(self.id)
+    }
+}
+
 impl Subscription {
+    pub fn downgrade(&self) -> WeakSubscription {
+        WeakSubscription { stream: Arc::downgrade(&self.stream), id: self.id }
+    }
+
+    pub fn address(&self) -> &str {
+        self.stream.address()
+    }
+
+    /// Whether the member has been in touch with its cluster at any time since the stream was opened.
+    pub fn has_been_in_touch(&self) -> bool {
+        self.stream.watches.lock().has_been_in_touch
+    }
+
     /// Waits for the first response to a new watch. Gives up on a member that sends nothing for [`IDLE_INTERVAL`], also if
     /// the client has a single endpoint or no budget for a suspicion. The caller's default timeout would pass otherwise.
     pub async fn first_response(&self) -> Result<v1::WatchResponse, Interruption> {
@@ -418,15 +419,17 @@ impl Subscription {
     }
 
     /// Moves all watches to a new stream, after the current member has cancelled this watch with `error`.
-    pub fn leave_member(self, client: &Client, error: &Error) {
+    pub fn leave_member(&self, client: &Client, error: &Error) {
         self.stream.abandon(client, error);
     }
 }
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        if self.stream.watches.lock().mailboxes.remove(&self.id).is_some() {
-            self.stream.cancel(self.id);
+        let mut watches = self.stream.watches.lock();
+        if watches.table.remove(self.id) {
+            watches.to_cancel.push(self.id);
+            self.stream.send_cancellations(&mut watches);
         }
     }
 }

@@ -14,6 +14,8 @@ mod polls;
 mod quiet;
 mod readers;
 mod rebuilt;
+mod refused;
+mod shared_progress;
 
 use std::{
     collections::BTreeSet,

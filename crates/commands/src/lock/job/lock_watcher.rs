@@ -47,10 +47,10 @@ impl LockWatcher {
     }
 
     /// Connects to the cluster, and resolves when the entry is gone. Without a connection it never resolves.
-    pub async fn lock_broken(&self) {
+    pub async fn lock_broken(&self, ttl: Duration) {
         let Ok(client) = self.client() else { return pending().await };
         let guard = Guard { owner_key: self.owner_key.clone().into(), fencing_token: self.fencing_token };
-        entry_gone(&client, &guard).await;
+        entry_gone(&client, &guard, ttl).await;
     }
 
     fn credentials(&self) -> Option<Credentials> {

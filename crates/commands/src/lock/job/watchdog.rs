@@ -242,7 +242,7 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
                     }
                     false => Cause::HolderFailed,
                 },
-                () = lock_watcher.lock_broken() => Cause::LockBroken,
+                () = lock_watcher.lock_broken(args.ttl) => Cause::LockBroken,
             }
         }
     };
@@ -299,7 +299,7 @@ impl Holder {
         loop {
             let broken = async {
                 sleep(SILENCE_MAX).await;
-                lock_watcher.lock_broken().await;
+                lock_watcher.lock_broken(ttl).await;
             };
             tokio::select! {
                 biased;
