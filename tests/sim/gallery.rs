@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// All known bugs.
-const ALL: [Mutant; 66] = [
+const ALL: [Mutant; 70] = [
     Mutant::LeaderRestored,
     Mutant::VoteUnguarded,
     Mutant::ApplyBeforeDurable,
@@ -88,6 +88,10 @@ const ALL: [Mutant; 66] = [
     Mutant::LossHidden,
     Mutant::ClaimUnchecked,
     Mutant::ResumedLeaderEvicts,
+    Mutant::DeafHolder,
+    Mutant::DeafWatch,
+    Mutant::LateEmbeddedWrite,
+    Mutant::StalledTransactions,
 ];
 
 /// Number of seeds for each scenario.
@@ -136,6 +140,14 @@ const REPLICAS: [(Mutant, &str); 3] = [
     (Mutant::ClaimUnchecked, "replaced: "),
 ];
 
+/// Bugs that random runs with tiny limits find, each with the expected violation.
+const LIMITS: [(Mutant, &str); 4] = [
+    (Mutant::DeafHolder, "silent holder: "),
+    (Mutant::DeafWatch, "silent watch: "),
+    (Mutant::LateEmbeddedWrite, "timeout: "),
+    (Mutant::StalledTransactions, "stalled transaction: "),
+];
+
 /// A bug, and the runs that must catch it.
 struct MutantCase {
     twin: Twin,
@@ -160,6 +172,15 @@ impl MutantCase {
         };
         let by = "random, replicas".to_owned();
         MutantCase { twin: Twin { mutant, violation }, by, seeds: RANDOM_SEEDS * 3, play: Box::new(play) }
+    }
+
+    fn limits((mutant, violation): (Mutant, &'static str)) -> MutantCase {
+        let play = move |seed, protected: bool| {
+            let mutant = (!protected).then_some(mutant);
+            run(&Setup { mutant, ..Setup::of(seed).with_tiny_limits() })
+        };
+        let by = "random, tiny limits".to_owned();
+        MutantCase { twin: Twin { mutant, violation }, by, seeds: RANDOM_SEEDS, play: Box::new(play) }
     }
 
     fn random((mutant, violation, parts): (Mutant, &'static str, Parts)) -> MutantCase {
@@ -255,7 +276,8 @@ pub fn tests() -> Vec<Trial> {
 }
 
 fn random_cases() -> impl Iterator<Item = MutantCase> {
-    RANDOM.map(MutantCase::random).into_iter().chain(REPLICAS.map(MutantCase::replicas))
+    let plain = RANDOM.map(MutantCase::random).into_iter();
+    plain.chain(REPLICAS.map(MutantCase::replicas)).chain(LIMITS.map(MutantCase::limits))
 }
 
 fn survives(scenario: &Scenario, seeds: RangeInclusive<u64>) -> Result<(), Failed> {

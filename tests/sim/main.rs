@@ -15,8 +15,9 @@
 //! injects faults. `workload` runs clients and records what they observe. `invariants` checks the
 //! recorded history. `scenarios` are scripted runs for known hazards. `gallery` tests that each
 //! known bug is caught. `run` executes one seed, and `sweep` executes many. `replicas`
-//! simulates members that manage their membership themselves. `sizing` measures latencies, and
-//! `round_trips` bounds them under load. `failover` bounds the pauses after a fault. `suite` lists the tests.
+//! simulates members that manage their membership themselves, and `limits` members with tiny limits.
+//! `sizing` measures latencies, and `round_trips` bounds them under load. `failover` bounds the pauses
+//! after a fault. `suite` lists the tests.
 #![allow(clippy::unwrap_used)]
 
 #[cfg(not(tokio_unstable))]
@@ -25,6 +26,7 @@ compile_error!("RUSTFLAGS overrides the flags in .cargo/config.toml: add `--cfg 
 mod failover;
 mod gallery;
 mod invariants;
+mod limits;
 mod nemesis;
 mod replicas;
 mod round_trips;

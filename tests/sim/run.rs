@@ -15,7 +15,7 @@ use turmoil::Sim;
 
 use crate::{
     invariants,
-    nemesis::{CLIENTS, Lag, Nemesis, Operator, Scope, WIPE, Wipe},
+    nemesis::{CLIENTS, DAMAGING, Lag, Nemesis, Operator, Scope, WIPE, Wipe},
     workload::{self, Clients, LIVENESS, Parts, Plan},
     world::{BANDWIDTH_MIN, Layout, LocalReads, Member, WireHash, World, host, ms},
 };
@@ -40,6 +40,8 @@ pub struct Setup {
     pub progress: bool,
     /// Whether the members are [`replicas`](crate::replicas), with their own faults and workload.
     pub replicas: bool,
+    /// Whether the members have tiny [`limits`](crate::limits), which more clients keep full.
+    pub limits: bool,
     /// Names of the faults that are disabled.
     pub without: &'static [String],
     pub parts: Parts,
@@ -87,6 +89,7 @@ impl Setup {
             faults: true,
             progress: false,
             replicas: false,
+            limits: false,
             without: &[],
             parts: Parts::ALL,
             clocks: true,
@@ -105,7 +108,12 @@ impl Setup {
         Setup { progress: true, joiners: 0, grown: false, bandwidth: None, auth: false, seconds: 30, ..self }
     }
 
-    fn layout(&self) -> Layout {
+    /// Turns this into a run with tiny limits. Its members stay the same, and it has no large values.
+    pub fn with_tiny_limits(self) -> Setup {
+        Setup { limits: true, joiners: 0, grown: false, bandwidth: None, auth: false, ..self }
+    }
+
+    pub fn layout(&self) -> Layout {
         let founders = if self.grown { 1 } else { self.nodes };
         let joiners = self.nodes - founders + self.joiners;
         Layout { founders, joiners, bandwidth: self.bandwidth, local_reads: self.local_reads }
@@ -163,7 +171,13 @@ pub fn simulating<T>(seed: u64, mutant: Option<mutant::Mutant>, work: impl FnOnc
 
 fn simulate(setup: &Setup) -> Report {
     simulating(setup.seed, setup.mutant, || {
-        if setup.replicas { crate::replicas::simulate(setup) } else { random(setup) }
+        if setup.replicas {
+            crate::replicas::simulate(setup)
+        } else if setup.limits {
+            crate::limits::simulate(setup)
+        } else {
+            random(setup)
+        }
     })
 }
 
@@ -175,7 +189,14 @@ fn random(setup: &Setup) -> Report {
     }
     let lag = if setup.progress { Lag::draw(setup.seed) } else { Lag::default() };
     let length = Duration::from_secs(setup.seconds) + lag.allowance() * 3;
-    let plan = Plan { seed: setup.seed, length, parts: setup.parts, clocks: setup.clocks, auth: setup.auth };
+    let plan = Plan {
+        seed: setup.seed,
+        length,
+        parts: setup.parts,
+        clocks: setup.clocks,
+        auth: setup.auth,
+        has_tiny_limits: false,
+    };
     let clients = Clients::new(world.clone(), plan);
     let mut sim = build(&world, setup.seed);
     sim.client(CLIENTS, workload::run(clients.clone()));
@@ -184,7 +205,7 @@ fn random(setup: &Setup) -> Report {
         setup.without.iter().cloned().chain((!setup.faults).then(|| WIPE.to_owned())).collect();
     if setup.progress {
         world.trace.event_at(Duration::ZERO, "nemesis", format!("{lag:?}"));
-        without.extend(["lying", "flip-log", "flip-engine", "flip-snapshot"].map(str::to_owned));
+        without.extend(DAMAGING.map(str::to_owned));
         let clients = clients.clone();
         sim.client("progress", async move {
             workload::progress::work(clients, lag, healed).await;

@@ -5,7 +5,9 @@ use std::ops::RangeInclusive;
 use libtest_mimic::{Failed, Trial};
 
 use crate::{
-    failover, gallery, round_trips,
+    failover, gallery,
+    limits::refusals::every_limit_is_reached,
+    round_trips,
     run::{Setup, run},
     world::LocalReads,
 };
@@ -22,7 +24,7 @@ struct Series {
     check: fn(u64) -> Result<(), Failed>,
 }
 
-const SERIES: [Series; 5] = [
+const SERIES: [Series; 6] = [
     // Each feature that `Setup::of` chooses is on for at least one of the seeds 7 to 10.
     Series { name: "plain", seeds: 1..=60, quick: &[7, 8, 9, 10], check: |seed| held(&Setup::of(seed)) },
     Series {
@@ -44,6 +46,12 @@ const SERIES: [Series; 5] = [
         quick: &[1, 2],
         check: |seed| held(&Setup { clocks: false, ..Setup::of(seed) }),
     },
+    Series {
+        name: "limits",
+        seeds: 1..=20,
+        quick: &[1],
+        check: |seed| held(&Setup::of(seed).with_tiny_limits()),
+    },
     Series { name: "repeats", seeds: 7..=12, quick: &[8], check: repeats },
 ];
 
@@ -62,6 +70,7 @@ pub fn tests() -> Vec<Trial> {
     for setup in corpus() {
         tests.push(Trial::test(format!("corpus::seed_{}{LONG}", setup.seed), move || held(&setup)));
     }
+    tests.push(Trial::test(format!("limits::every_limit_is_reached{LONG}"), every_limit_is_reached));
     tests.extend(round_trips::tests());
     tests.extend(failover::tests());
     tests.extend(gallery::tests());
@@ -69,17 +78,18 @@ pub fn tests() -> Vec<Trial> {
 }
 
 /// Seeds that once failed. Each line is `SEED MEMBERS SECONDS # reason`. A lone seed runs as with
-/// `--progress --local-reads all`.
+/// `--progress --local-reads all`, and `SEED limits` as with `--limits`.
 fn corpus() -> Vec<Setup> {
     let lines = include_str!("corpus.txt").lines().map(|line| line.split('#').next().unwrap_or_default());
     let numbers =
-        lines.map(|line| line.split_whitespace().filter_map(|word| word.parse().ok()).collect::<Vec<u64>>());
-    let setup = |numbers: Vec<u64>| match numbers[..] {
+        |line: &str| line.split_whitespace().filter_map(|word| word.parse().ok()).collect::<Vec<u64>>();
+    let setup = |line: &str| match numbers(line)[..] {
+        [seed] if line.contains("limits") => Some(Setup::of(seed).with_tiny_limits()),
         [seed, nodes, seconds] => Some(Setup { nodes, seconds, ..Setup::of(seed) }),
         [seed] => Some(Setup { local_reads: LocalReads::All, ..Setup::of(seed) }.for_progress()),
         _ => None,
     };
-    numbers.filter_map(setup).collect()
+    lines.filter_map(setup).collect()
 }
 
 /// The hashes of the timeline and of the network traffic.

@@ -13,7 +13,11 @@ use std::{
     time::Instant,
 };
 
-use crate::{nemesis::WIPE, world::DURING};
+use crate::{
+    limits::refusals::{self, REFUSED_BY},
+    nemesis::WIPE,
+    world::DURING,
+};
 
 /// Events that a large sweep must cover, in addition to every fault.
 const CELLS: [&str; 50] = [
@@ -135,6 +139,10 @@ struct RunResult {
 }
 
 impl Sweep {
+    fn has(&self, flag: &str) -> bool {
+        self.arguments.iter().any(|argument| argument == flag)
+    }
+
     /// Runs one seed in a new process. Any exit code but 0 is a failure: 1 means a violation,
     /// 2 a usage error, and any other code means that the simulator crashed.
     fn one(&self, seed: u64, more: &[String]) -> RunResult {
@@ -183,12 +191,14 @@ impl Sweep {
         });
         eprintln!();
         let coverage = coverage.into_inner().unwrap_or_else(PoisonError::into_inner);
-        let plain = coverage.iter().filter(|(cell, _)| !cell.contains(DURING));
+        let plain =
+            coverage.iter().filter(|(cell, _)| !cell.contains(DURING) && !cell.starts_with(REFUSED_BY));
         plain.for_each(|(cell, count)| println!("  {cell:<28} {count}"));
         // Replicas and lasting outages have other calls and faults, which cannot be disabled one by one.
-        let has_workload =
-            !self.arguments.iter().any(|argument| argument == "--replicas" || argument == "--lasting");
-        if has_workload {
+        let has_workload = !self.has("--replicas") && !self.has("--lasting");
+        if self.has("--limits") {
+            refusals::show(&coverage);
+        } else if has_workload {
             show_gaps(&coverage);
         }
         let (done, took) = (done.into_inner(), began.elapsed().as_secs_f64());

@@ -87,6 +87,9 @@ struct One {
     /// Runs replicas that all have the setting `peers`, and wipes, adds and removes them.
     #[arg(long)]
     replicas: bool,
+    /// Gives the members tiny limits, keeps those full, and checks that no call, lock, watch or mirror hangs.
+    #[arg(long, conflicts_with_all = ["progress", "replicas", "seconds", "wild_clocks", "auth"])]
+    limits: bool,
     /// Holds one outage for over a minute, and requires that real clients keep their rates. Takes no other options.
     #[arg(long)]
     lasting: bool,
@@ -149,7 +152,11 @@ pub fn main() -> ExitCode {
 }
 
 fn setup(one: &One) -> Result<Setup, String> {
-    let default = if one.progress { Setup::of(one.seed).for_progress() } else { Setup::of(one.seed) };
+    let default = match Setup::of(one.seed) {
+        setup if one.progress => setup.for_progress(),
+        setup if one.limits => setup.with_tiny_limits(),
+        setup => setup,
+    };
     let has = |part: &str| !one.leave_out.iter().any(|left_out| left_out == part);
     Ok(Setup {
         nodes: one.nodes.unwrap_or(default.nodes),

@@ -39,6 +39,9 @@ const SHUTDOWN_MAX: Duration = Duration::from_secs(12);
 /// Name of the host on which all clients run.
 pub const CLIENTS: &str = "clients";
 
+/// The faults after which a member may never start again.
+pub const DAMAGING: [&str; 4] = ["lying", "flip-log", "flip-engine", "flip-snapshot"];
+
 /// Which faults are injected.
 pub struct Scope {
     /// Time at which all faults end.

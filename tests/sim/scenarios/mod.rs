@@ -165,7 +165,14 @@ impl Scenario {
             let parts = Parts { kv: false, locks: false, leases: false, watches: false, registers: false };
             let clients = Clients::new(
                 world.clone(),
-                Plan { seed, length: Duration::ZERO, parts, clocks: true, auth: false },
+                Plan {
+                    seed,
+                    length: Duration::ZERO,
+                    parts,
+                    clocks: true,
+                    auth: false,
+                    has_tiny_limits: false,
+                },
             );
             let stage =
                 Arc::new(Stage { clients: clients.clone(), orders: Mutex::default(), serial: Mutex::new(0) });

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use quorate_client::{Client, ClientBuilder};
 use quorate_lab::torture::access::{WORKER, credentials};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
+use tokio::task::JoinError;
 
 pub use self::history::{Call, History, Leased, Op, Outcome, Token, Watched};
 pub use self::locks::{COUNTER, parse_count};
@@ -57,6 +58,8 @@ pub struct Plan {
     pub clocks: bool,
     /// Whether the clients log in, and one of them enables authentication.
     pub auth: bool,
+    /// Whether the members may lack room for a client's watch.
+    pub has_tiny_limits: bool,
 }
 
 /// Which kinds of clients run.
@@ -129,6 +132,13 @@ impl Clients {
 /// Runs all clients on one host. Returns once they have stopped, and the healed cluster has been
 /// checked.
 pub async fn run(clients: Arc<Clients>) -> turmoil::Result {
+    work(clients.clone()).await?;
+    finish(&clients).await;
+    Ok(())
+}
+
+/// Runs all clients until they have stopped. Fails if one has panicked.
+pub async fn work(clients: Arc<Clients>) -> Result<(), JoinError> {
     let mut workers = Vec::new();
     let Parts { kv, locks, leases, watches, registers } = clients.plan.parts;
     for number in (1..=KV_CLIENTS).filter(|_| kv) {
@@ -165,16 +175,20 @@ pub async fn run(clients: Arc<Clients>) -> turmoil::Result {
     for worker in workers {
         worker.await?;
     }
-    finish(&clients).await;
     Ok(())
 }
 
-/// Checks that the healed cluster accepts a write and a linearizable read, and that all members
-/// reach the same state.
+/// Lets the abandoned leases expire, and then checks that the cluster [converges](converge).
 pub async fn finish(clients: &Clients) {
+    converge(clients, now() + LEASES_END).await;
+}
+
+/// Waits until `from`. Then checks that the healed cluster accepts a write and a linearizable read, and that all members
+/// reach the same state.
+pub async fn converge(clients: &Clients, from: Duration) {
     let client = clients.client(false);
     let deadline = now().max(clients.plan.length) + LIVENESS;
-    tokio::time::sleep(LEASES_END).await;
+    tokio::time::sleep(from.saturating_sub(now())).await;
     let index = loop {
         match kv::final_write(&client).await {
             Ok(index) => break index,
@@ -220,6 +234,6 @@ pub fn padded(mark: &str, padding: usize) -> Bytes {
 }
 
 /// Waits between two requests.
-async fn pause(rng: &mut SmallRng, least: u64, most: u64) {
+pub async fn pause(rng: &mut SmallRng, least: u64, most: u64) {
     tokio::time::sleep(ms(rng.random_range(least..most))).await;
 }

@@ -44,6 +44,8 @@ pub async fn work(clients: Arc<Clients>, prefix: &'static str, slow: bool) {
                 clients.world.cover("watch compacted");
                 start_revision = 0;
             }
+            // No member has had room to resume the watch.
+            Err(Error::Overloaded { .. }) if clients.plan.has_tiny_limits => start_revision = 0,
             Err(error) if watched_began && now() <= deadline => {
                 let what = format!("watches: the client failed to resume an established watch: {error}");
                 return clients.world.trace.violation(what);

@@ -80,6 +80,7 @@ struct State {
     leap: Duration,
     promise: Option<Duration>,
     index_bytes_max: Option<u64>,
+    adjustment: Option<Adjustment>,
     /// How the member joins, or `None` if it has not been admitted.
     admitted: Option<Admission>,
     /// Whether the member's node has ever started.
@@ -103,6 +104,9 @@ struct State {
     changes: VecDeque<(MemberChange, bool)>,
     change: Arc<Notify>,
 }
+
+/// A change to a member's settings.
+type Adjustment = Box<dyn Fn(&mut Config) + Send>;
 
 #[derive(Clone, Copy)]
 struct Admission {
@@ -319,6 +323,11 @@ impl Member {
         self.state().index_bytes_max = Some(bytes);
     }
 
+    /// Changes the member's settings, effective on the next start.
+    pub fn adjust_config(&self, adjust: impl Fn(&mut Config) + Send + 'static) {
+        self.state().adjustment = Some(Box::new(adjust));
+    }
+
     /// Simulates a power failure. Call it just before crashing the host. Returns what the log has
     /// lost.
     pub fn crash(&self, loss: Loss) -> Lost {
@@ -347,7 +356,7 @@ impl Member {
         };
         let State { promise, index_bytes_max, .. } = *self.state();
         let peer_dial = self.state().peer_dial.clone();
-        Config {
+        let mut config = Config {
             peer_dial,
             data_dir: self.dir.clone(),
             advertise_peer: self.peer_addr(),
@@ -362,7 +371,11 @@ impl Member {
             staleness_interval: Duration::from_millis(400),
             election_timeout_max: promise.unwrap_or(default.election_timeout_max),
             ..identity
+        };
+        if let Some(adjust) = &self.state().adjustment {
+            adjust(&mut config);
         }
+        config
     }
 
     /// The member's clock, its network to the other members, and random numbers.
@@ -612,8 +625,10 @@ async fn observe(member: Arc<Member>, node: Node) {
                 member.id
             ));
         }
-        // No simulated store is large enough for its history to fill a disk, and no scenario fills an index with history.
-        if node.member().measures().early_compactions.load(Ordering::Relaxed) > 0 {
+        // No simulated store is large enough for its history to fill a disk. Only the runs that set `history_kept_min` fill
+        // an index with history.
+        let early_compactions = node.member().measures().early_compactions.load(Ordering::Relaxed);
+        if early_compactions > 0 && node.config().history_kept_min.is_none() {
             world.trace.violation(format!("remedies: n{} has discarded history without need", member.id));
         }
         let term = std::mem::replace(&mut member.state().term, status.header.term);
