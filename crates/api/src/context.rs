@@ -1,7 +1,7 @@
 //! The context of a call: its request id, its deadline and its memory. Handlers use it to call the node, and to
 //! turn the result into a response.
 
-use std::{future::Future, ops::Range, pin::pin, sync::Arc, time::Duration};
+use std::{future::Future, ops::Range, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt, stream};
 use http::{HeaderMap, HeaderName};
@@ -136,7 +136,7 @@ impl RpcContext {
         self.audited = Some(audited);
     }
 
-    pub(super) fn memory(&self) -> &CallMemory {
+    pub(super) fn memory(&self) -> &Arc<CallMemory> {
         &self.memory
     }
 
@@ -223,8 +223,10 @@ impl RpcContext {
         what: &'static str,
         items: impl Stream<Item = Result<T, Error>> + Send + 'static,
     ) -> Messages<T> {
+        // The stream and its items are boxed, because the task would hold the stream twice, and a channel allocates room
+        // for 32 items.
+        let mut items = items.boxed();
         let charged = stream_from_task(|sender| async move {
-            let mut items = pin!(items);
             loop {
                 let next = match self.own_deadline {
                     Some(end) => timeout_at(end, items.next())
@@ -234,14 +236,15 @@ impl RpcContext {
                 };
                 let Some(item) = next else { return };
                 let item = item.map_err(|error| self.status(&error));
-                let item = item.and_then(|item| Ok((self.memory.charge(item.encoded_len())?, item)));
+                let item =
+                    item.and_then(|item| Ok(Box::new((self.memory.charge(item.encoded_len())?, item))));
                 let failed = item.is_err();
                 if sender.send(item).await.is_err() || failed {
                     return;
                 }
             }
         });
-        charged.map(|charged| charged.map(|(_, item)| item)).boxed()
+        charged.map(|charged| charged.map(|boxed| boxed.1)).boxed()
     }
 
     /// Converts the result of a handler into a response or a status.

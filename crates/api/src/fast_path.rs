@@ -9,7 +9,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 use futures::{StreamExt, future::BoxFuture, stream};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header::CONTENT_TYPE};
 use http_body::Frame;
@@ -20,7 +20,7 @@ use quorate_transport::HEADER_BYTES;
 use tonic::{Status, body::Body, metadata::GRPC_CONTENT_TYPE};
 use tower::Service;
 
-use crate::Reply;
+use crate::{Reply, large::encode::append};
 
 const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
@@ -95,11 +95,9 @@ async fn only_message<M: Message + Default>(
 
 fn encode<R: Message>(response: tonic::Response<R>) -> Response<Body> {
     let (metadata, message, extensions) = response.into_parts();
-    let length = message.encoded_len();
-    let mut data = Vec::with_capacity(HEADER_BYTES + length);
-    data.put_u8(0);
-    data.put_u32(length as u32);
-    message.encode_raw(&mut data);
+    let mut data = Vec::new();
+    append(&message, message.encoded_len(), &mut data);
+
     let mut response = Response::new(Body::new(OneMessage { data: Some(data.into()), has_ended: false }));
     (*response.headers_mut(), *response.extensions_mut()) = (metadata.into_headers(), extensions);
     response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);

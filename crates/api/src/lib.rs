@@ -30,12 +30,14 @@
 //!
 //! tonic allocates buffers for every call, and holds each message in memory as a whole. Small gets and puts avoid
 //! the buffers by going straight to their handlers (`fast_path`). A large response is read page by page while it is
-//! sent (`large`), so a range of a million keys needs little memory.
+//! sent (`large`), so a range of a million keys needs little memory. Every other large response is built on one of a
+//! few blocking threads, which all APIs share.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 #![allow(missing_docs, reason = "most items are public only for the other crates of a member")]
 
 mod access;
 mod browser;
+pub mod charges;
 pub mod context;
 mod deadline;
 pub mod etcd;
@@ -45,6 +47,7 @@ mod large;
 mod metadata;
 mod native;
 mod probes;
+mod raw_codec;
 mod refusal;
 pub mod request;
 mod rest;

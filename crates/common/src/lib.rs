@@ -16,3 +16,4 @@ pub mod self_wakes;
 pub mod task;
 pub mod text_file;
 pub mod tls;
+pub mod work_queue;

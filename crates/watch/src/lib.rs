@@ -117,6 +117,9 @@ const PREV_KV_READS_MAX: usize = 2;
 /// event is never split.
 const PART_BYTES: usize = 1 << 20;
 
+/// A paced watch waits for room before it copies more events than this. That is about 500 small events.
+const UNPACED_BYTES_MAX: usize = 64 << 10;
+
 /// Upper bound for the encoded size of a key-value pair without its key and value.
 const PAIR_BYTES: usize = 64;
 
@@ -128,7 +131,7 @@ const RING_COMMITS: usize = 32;
 const INLINE_READS_MAX: usize = 8;
 
 /// Shortest progress interval that a client may ask for.
-const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
+pub const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Suggested delay before a client retries a watch that was refused because the member was at a limit.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, future::pending, sync::Arc, time::Duration};
 
+use quorate_common::work_queue::WorkQueue;
 use quorate_store::state::{Caller, Event, Need, PageQuery, ReadError, StateReader};
 use quorate_types::{Error, KeyRange, KeyValue, Revision, Watch, WatchEvent};
 use tokio::{
@@ -11,10 +12,10 @@ use tokio::{
 };
 
 use super::{
-    INLINE_READS_MAX, PAIR_BYTES, PART_BYTES,
+    INLINE_READS_MAX, PAIR_BYTES, PART_BYTES, UNPACED_BYTES_MAX,
     chunk::Chunk,
     hub::{Shared, read_with_permit},
-    ring::Recent,
+    ring::{Commit, Recent, size},
     slots::Slot,
     subscription::{Found, Group, ProgressRequest, Span, Subscription, SyncState, copy_pair, pop_and_shrink},
 };
@@ -57,6 +58,10 @@ pub struct Watcher {
     last_sent: Instant,
     /// Whether the watch has taken a catch-up step since the last output.
     tried_to_catch_up: bool,
+    /// The queue in which the reader builds its large responses.
+    queue: Option<Arc<WorkQueue>>,
+    /// Whether the watch has waited for room in that queue since the last output.
+    has_room: bool,
     _slot: Slot,
     /// Counts the size of the watch's keys against the member's memory limit for long keys.
     _key_permit: OwnedSemaphorePermit,
@@ -98,6 +103,8 @@ impl Watcher {
             sent_revision: present.min(next - 1),
             last_sent: Instant::now(),
             tried_to_catch_up: false,
+            queue: None,
+            has_room: false,
             _slot: slot,
             _key_permit: key_permit,
         }
@@ -107,6 +114,12 @@ impl Watcher {
     /// rather than reassemble them, because the parts that it collected would not count against the budget.
     pub fn split_only_above(&mut self, bytes: usize) {
         self.part_bytes = bytes.saturating_add(1);
+    }
+
+    /// Makes the watch wait for room in `queue` before each large output. Until then, it shares its events with the other
+    /// watches, so a revision that wakes thousands of them is copied for only a few at a time.
+    pub fn pace_by(&mut self, queue: Arc<WorkQueue>) {
+        self.queue = Some(queue);
     }
 
     /// Makes the watch end as soon as `caller` may no longer read its keys.
@@ -167,6 +180,9 @@ impl Watcher {
 
     /// Returns the next part of the revision that is being sent. Returns `None` if its events first had to be read again.
     async fn next_part(&mut self) -> Result<Option<Output>, Error> {
+        if self.sending.as_ref().is_some_and(|sending| sending.group.bytes > UNPACED_BYTES_MAX) {
+            self.wait_for_room().await;
+        }
         let Some(sending) = &mut self.sending else { return Ok(None) };
 
         let prev_kv = self.subscription.watch.prev_kv;
@@ -201,6 +217,14 @@ impl Watcher {
         Ok(Some(self.output(Output::Events { revision, events, more })))
     }
 
+    /// Waits until the reader can build a large response, unless the watch has already waited for its next output.
+    async fn wait_for_room(&mut self) {
+        if let Some(queue) = self.queue.as_ref().filter(|_| !self.has_room) {
+            queue.room().await;
+        }
+        self.has_room = true;
+    }
+
     /// Returns the initial [`Output::Created`]. A compacted start revision is refused even if the ring still
     /// holds it, so that the outcome does not depend on what happens to be cached.
     fn create(&mut self) -> Result<Output, Error> {
@@ -220,6 +244,7 @@ impl Watcher {
     fn output(&mut self, output: Output) -> Output {
         self.last_sent = Instant::now();
         self.tried_to_catch_up = false;
+        self.has_room = false;
         output
     }
 
@@ -233,6 +258,7 @@ impl Watcher {
         // to that revision has been sent.
         let dispatched = self.hub.dispatched();
         let mut inbox = self.subscription.inbox.lock();
+        inbox.is_waiting = false;
         if let Some(group) = inbox.pop() {
             return Step::Send(group);
         }
@@ -252,7 +278,10 @@ impl Watcher {
             // Catching up can take a while, so progress is reported between its steps. At least one
             // step runs between two reports, since the second would otherwise repeat the first.
             SyncState::Unsynced { next } if !progress_due || !self.tried_to_catch_up => Step::CatchUp(next),
-            SyncState::Synced { .. } if !progress_due => Step::Wait,
+            SyncState::Synced { .. } if !progress_due => {
+                inbox.is_waiting = true;
+                Step::Wait
+            }
             _ => {
                 inbox.progress_requested = false;
                 Step::Progress
@@ -293,6 +322,17 @@ impl Watcher {
 
         let found = match self.hub.recent(next) {
             Recent::Nothing => return Ok(()),
+            Recent::Commits(commits)
+                if self.queue.is_some() && !self.has_room && self.wants_many(&commits, next) =>
+            {
+                // The next step reads the ring again, because a waiting watch must not keep evicted commits in memory.
+                drop(commits);
+                self.wait_for_room().await;
+
+                // A progress report must not come first, or the watch would have to wait again.
+                self.tried_to_catch_up = false;
+                return Ok(());
+            }
             Recent::Commits(commits) => {
                 let found = self.subscription.find(commits.iter().map(|commit| &**commit), next);
                 // Drop the commits before yielding, because a stalled reader may never poll this watch again.
@@ -310,6 +350,20 @@ impl Watcher {
         };
         self.continue_with(found);
         Ok(())
+    }
+
+    /// Whether the watch would copy many events from `commits`, starting at revision `next`.
+    fn wants_many(&self, commits: &[Arc<Commit>], next: Revision) -> bool {
+        let subscription = &self.subscription;
+        let events = commits.iter().flat_map(|commit| commit.revisions(next)).flatten();
+        let mut wanted = events
+            .filter(|event| subscription.watch.keys.contains(&event.kv.key) && subscription.wants(event));
+
+        let mut bytes = 0;
+        wanted.any(|event| {
+            bytes += size(event);
+            bytes > UNPACED_BYTES_MAX
+        })
     }
 
     fn continue_with(&mut self, Found { groups, next }: Found) {

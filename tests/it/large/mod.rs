@@ -2,6 +2,7 @@
 //! with a million keys.
 
 mod etcd;
+mod fan_out;
 mod native;
 
 use std::time::Duration;

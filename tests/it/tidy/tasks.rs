@@ -12,6 +12,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("crates/api/src/probes/metrics/mod.rs", "the scrape waits for the task"),
     ("crates/api/src/context.rs", "the call waits for the task"),
     ("crates/audit/src/lib.rs", "the thread calls nothing that panics, and a metric counts lost lines"),
+    ("crates/common/src/work_queue.rs", "the caller waits for the task"),
     ("crates/node/src/admission/mod.rs", "the read ends with an error"),
     ("crates/node/src/backup/mod.rs", "the backup ends with an error"),
     ("crates/node/src/lifecycle.rs", "the member fails"),

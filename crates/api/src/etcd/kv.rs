@@ -25,7 +25,7 @@ use super::{
     txn,
 };
 use crate::large::{
-    self,
+    self, Builder, encode,
     memory::{MemoryNeed, admit_written, bytes, check_written, read_within_budget},
 };
 
@@ -331,27 +331,35 @@ impl pb::kv_server::Kv for Etcd {
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Reply<pb::RangeResponse> {
         let (call, request) = EtcdCall::begin(request)?;
-        call.respond(self.read(request, &call).await)
+        let response = call.respond(self.read(request, &call).await)?;
+        encode::unary(&self.node, &call.context, response).await
     }
 
     async fn range_stream(&self, request: Request<pb::RangeRequest>) -> Reply<Self::RangeStreamStream> {
         let (call, request) = EtcdCall::begin(request)?;
-        call.reply(self.stream(request, call.clone()).await)
+        let parts = call.reply(self.stream(request, call.clone()).await)?.into_inner();
+
+        let pairs =
+            |part: &pb::RangeStreamResponse| part.range_response.as_ref().map_or(0, |range| range.kvs.len());
+        Ok(encode::streaming(Builder::new(&self.node, call.context.memory()), parts, pairs))
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Reply<pb::PutResponse> {
         let (call, request) = EtcdCall::begin(request)?;
-        call.respond(self.write(request, &call).await)
+        let response = call.respond(self.write(request, &call).await)?;
+        encode::unary(&self.node, &call.context, response).await
     }
 
     async fn delete_range(&self, request: Request<pb::DeleteRangeRequest>) -> Reply<pb::DeleteRangeResponse> {
         let (call, request) = EtcdCall::begin(request)?;
-        call.respond(self.delete(request, &call).await)
+        let response = call.respond(self.delete(request, &call).await)?;
+        encode::unary(&self.node, &call.context, response).await
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Reply<pb::TxnResponse> {
         let (call, request) = EtcdCall::begin(request)?;
-        call.respond(self.transact(request, &call).await)
+        let response = call.respond(self.transact(request, &call).await)?;
+        encode::unary(&self.node, &call.context, response).await
     }
 
     async fn compact(&self, request: Request<pb::CompactionRequest>) -> Reply<pb::CompactionResponse> {

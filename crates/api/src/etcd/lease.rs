@@ -15,7 +15,7 @@ use super::{
     error::{EtcdError, LEASE_NOT_FOUND, TTL_TOO_LARGE},
     header, pb,
 };
-use crate::native::lease::respond_concurrently;
+use crate::{large::encode, native::lease::respond_concurrently};
 
 /// The minimum time to live. Shorter ones are raised to it, as in etcd with default settings.
 const TTL_MIN_S: i64 = 2;
@@ -179,12 +179,14 @@ impl pb::lease_server::Lease for Etcd {
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Reply<pb::LeaseTimeToLiveResponse> {
         let (call, request) = EtcdCall::begin(request)?;
-        call.reply(self.time_to_live(request, &call).await)
+        let response = call.reply(self.time_to_live(request, &call).await)?;
+        encode::unary(&self.node, &call.context, response).await
     }
 
     async fn lease_leases(&self, request: Request<pb::LeaseLeasesRequest>) -> Reply<pb::LeaseLeasesResponse> {
         let (call, _) = EtcdCall::begin(request)?;
-        call.reply(self.list(&call).await)
+        let response = call.reply(self.list(&call).await)?;
+        encode::unary(&self.node, &call.context, response).await
     }
 }
 
@@ -206,7 +208,10 @@ mod tests {
         let service = RequestService::new(node.config(), pb::lease_server::LeaseServer::new(Etcd::new(node)));
         let (memory, body) = (CallMemory::unlimited(), Body::new(r#"{"ID":7,"keys":true}"#.to_owned()));
         let request = http::Request::post(path).extension(memory.clone()).body(body).unwrap();
-        assert_eq!(gateway::answer(service, request, usize::MAX).await.status(), http::StatusCode::OK);
+        assert_eq!(
+            gateway::answer(service, node.clone(), request, usize::MAX).await.status(),
+            http::StatusCode::OK
+        );
         memory.charged_bytes()
     }
 

@@ -44,7 +44,7 @@ pub fn of(answer: Answer) -> Body {
     Body::new(StreamBody::new(frames))
 }
 
-fn trailers(status: &Status) -> Result<Frame<Bytes>, Status> {
+pub fn trailers(status: &Status) -> Result<Frame<Bytes>, Status> {
     let mut trailers = HeaderMap::new();
     status.add_header(&mut trailers)?;
     Ok(Frame::trailers(trailers))

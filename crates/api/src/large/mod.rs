@@ -1,4 +1,6 @@
-//! Answers of any size, in bounded memory.
+//! Answers of any size, in bounded memory and off the runtime's thread.
+//!
+//! A large response that is already in memory is encoded, or formatted as JSON, by a [`Builder`].
 //!
 //! A range of a million keys is one gRPC message. tonic would build it in memory and encode it on a thread that
 //! also sends heartbeats. Instead, the handler builds a *skeleton*: the response, with one placeholder for each
@@ -6,11 +8,15 @@
 //!
 //! | file | job |
 //! |---|---|
+//! | `builder` | runs the jobs of all APIs on a few blocking threads |
+//! | `encode` | encodes large gRPC messages there |
 //! | `memory` | makes answers wait for memory |
 //! | `splice` | finds the placeholders in an encoded skeleton |
 //! | `body` | measures the pairs, and sends the gRPC message |
 
 mod body;
+mod builder;
+pub mod encode;
 pub mod memory;
 mod splice;
 
@@ -22,6 +28,9 @@ use quorate_node::{Fetched, PairReader};
 use quorate_store::state::Listing;
 use quorate_types::{Error, KeyValue, TxnResult};
 use tonic::{Response, Status, body::Body};
+
+pub use self::builder::Builder;
+use self::encode::Encoded;
 
 /// The size of the pages that are read while an answer is sent.
 pub const PAGE_BYTES: usize = 512 << 10;
@@ -76,8 +85,13 @@ where
     Ok(response)
 }
 
-/// Replaces the body of a response that has an [`Answer`]. Nothing is read until the body is polled.
-pub fn attach(response: http::Response<Body>) -> http::Response<Body> {
+/// Replaces the body of a response that has an [`Answer`], or that comes from [`encode`]. Nothing is read until the body
+/// is polled.
+pub fn attach(mut response: http::Response<Body>) -> http::Response<Body> {
+    if let Some(body) = response.extensions_mut().remove::<Encoded>().and_then(Encoded::take) {
+        return response.map(|_| body);
+    }
+
     match response.extensions().get::<Answer>().cloned() {
         Some(answer) => response.map(|_| body::of(answer)),
         None => response,

@@ -16,7 +16,7 @@ use crate::{
     Handlers, Messages, Reply, access,
     context::RpcContext,
     large::{
-        self,
+        self, Builder, encode,
         memory::{MemoryNeed, admit_written, bytes, check_written, read_within_budget, txn_bytes},
     },
 };
@@ -190,7 +190,8 @@ impl Handlers {
 impl v1::leased_kv_server::LeasedKv for Handlers {
     async fn txn(&self, request: Request<v1::LeasedTxnRequest>) -> Reply<v1::TxnResponse> {
         let (call, request) = RpcContext::split(request)?;
-        call.respond(self.leased_txn(request, &call).await)
+        let response = call.respond(self.leased_txn(request, &call).await)?;
+        encode::unary(&self.node, &call, response).await
     }
 }
 
@@ -201,27 +202,32 @@ impl v1::kv_server::Kv for Handlers {
 
     async fn range(&self, request: Request<v1::RangeRequest>) -> Reply<v1::RangeResponse> {
         let (call, request) = RpcContext::split(request)?;
-        call.respond(self.range(request, &call).await)
+        let response = call.respond(self.range(request, &call).await)?;
+        encode::unary(&self.node, &call, response).await
     }
 
     async fn scan(&self, request: Request<v1::ScanRequest>) -> Reply<Self::ScanStream> {
         let (call, request) = RpcContext::split(request)?;
-        call.respond(self.scan(request, call.clone()).await)
+        let chunks = self.scan(request, call.clone()).await.map_err(|error| call.status(&error))?;
+        Ok(encode::streaming(Builder::new(&self.node, call.memory()), chunks, |chunk| chunk.kvs.len()))
     }
 
     async fn put(&self, request: Request<v1::PutRequest>) -> Reply<v1::PutResponse> {
         let (call, request) = RpcContext::split(request)?;
-        call.respond(self.put(request, &call).await)
+        let response = call.respond(self.put(request, &call).await)?;
+        encode::unary(&self.node, &call, response).await
     }
 
     async fn delete(&self, request: Request<v1::DeleteRequest>) -> Reply<v1::DeleteResponse> {
         let (call, request) = RpcContext::split(request)?;
-        self.delete_streamed(request, &call).await.map_err(|error| call.status(&error))
+        let response = self.delete_streamed(request, &call).await.map_err(|error| call.status(&error))?;
+        encode::unary(&self.node, &call, response).await
     }
 
     async fn txn(&self, request: Request<v1::TxnRequest>) -> Reply<v1::TxnResponse> {
         let (call, request) = RpcContext::split(request)?;
-        self.txn_streamed(request, &call).await.map_err(|error| call.status(&error))
+        let response = self.txn_streamed(request, &call).await.map_err(|error| call.status(&error))?;
+        encode::unary(&self.node, &call, response).await
     }
 
     async fn pipeline(

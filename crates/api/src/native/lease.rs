@@ -24,7 +24,7 @@ use tokio::task::JoinError;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::{Handlers, Messages, Reply, context::RpcContext};
+use crate::{Handlers, Messages, Reply, context::RpcContext, large::encode};
 
 /// The maximum number of keep-alives per stream that are in flight or have unread responses. At
 /// this limit the member stops reading the stream.
@@ -79,13 +79,15 @@ impl Lease for Handlers {
         let (call, request) = RpcContext::split(request)?;
         let keys_after = request.keys.then_some(request.keys_after);
         let read = async { self.node(&call).time_to_live(request.id, keys_after, call.options()?).await };
-        call.respond(read.await)
+        let response = call.respond(read.await)?;
+        encode::unary(&self.node, &call, response).await
     }
 
     async fn list(&self, request: Request<v1::LeaseListRequest>) -> Reply<v1::LeaseListResponse> {
         let (call, request) = RpcContext::split(request)?;
         let list = async { self.node(&call).leases(request.after, request.limit, call.options()?).await };
-        call.respond(list.await)
+        let response = call.respond(list.await)?;
+        encode::unary(&self.node, &call, response).await
     }
 }
 

@@ -67,7 +67,8 @@ where
 
             let request = Request::from_parts(head, body);
             let bytes_max = crate::json_bytes_max(self.node.limits());
-            return Either::Right(gateway::answer(self.grpc.clone(), request, bytes_max).map(Ok).boxed());
+            let answering = gateway::answer(self.grpc.clone(), self.node.clone(), request, bytes_max);
+            return Either::Right(answering.map(Ok).boxed());
         }
         let is_grpc = request.method() == Method::POST && request.version() == Version::HTTP_2;
         if is_grpc && !browser::imitates_grpc(request.headers()) {

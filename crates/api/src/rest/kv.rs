@@ -65,8 +65,8 @@ struct MissingObject {
 }
 
 pub async fn get(rpc: &Rpc, key: Bytes, args: GetArgs) -> Reply {
-    let answer = rpc.range(Range::new(KeyRange::key(key.clone())), args.level()?).await?;
-    as_json(key, answer)
+    let range = Range::new(KeyRange::key(key.clone()));
+    rpc.reply_from_range(range, args.level()?, move |answer| as_json(key, answer)).await
 }
 
 /// Answers with the bare value, as a download that no browser renders.

@@ -56,7 +56,11 @@ pub async fn list(rpc: &Rpc, node: &Node, prefix: Bytes, args: ListArgs) -> Repl
         (range.revision, range.keys.start) = (cursor.revision, after(&last));
     }
     let (fixed, level) = (range.revision, GetArgs { consistency, max_age_ms, min_revision }.level()?);
-    let RangeAnswer { header, result, evidence } = rpc.range(range, level).await?;
+    rpc.reply_from_range(range, level, move |answer| as_page(answer, fixed, keys_only)).await
+}
+
+/// Formats a page. `fixed` is the revision of the earlier pages, or 0 if this is the first.
+fn as_page(RangeAnswer { header, result, evidence }: RangeAnswer, fixed: Revision, keys_only: bool) -> Reply {
     let revision = if fixed == 0 { header.revision } else { fixed };
     let last = result.kvs.last().filter(|_| result.more);
     let next_page = last.map(|last| page_token(header.cluster_id, revision, &last.key));

@@ -58,7 +58,7 @@ async fn serve(grpc: Grpc, node: &Node, head: &Parts, body: Body) -> Reply {
     let memory = head.extensions.get::<Arc<CallMemory>>();
     let memory = memory.ok_or_else(|| Error::Protocol("the request has no memory budget".into()))?;
     let input = Input::read(head, body, memory, node.config()).await?;
-    let rpc = &Rpc::new(grpc, &head.headers, memory.clone(), node.config().default_timeout);
+    let rpc = &Rpc::new(grpc, node, &head.headers, memory.clone());
 
     let (route, name) = split(head.uri.path());
     match (route, head.method.as_str()) {

@@ -19,7 +19,7 @@ mod turns;
 use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt;
-use quorate_common::env::blocking;
+use quorate_common::{env::blocking, work_queue::WorkQueue};
 use quorate_platform::usable_memory;
 use quorate_telemetry::stages::Buckets;
 use quorate_types::{Error, Limits};
@@ -47,8 +47,12 @@ const LARGE_READS_MAX: usize = 2;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 
-/// Maximum number of slow reads of a single key that run at once. Each can load a page of many megabytes.
+/// Maximum number of slow reads of a single key that run at once, including the leader's estimates for writes. Each can
+/// load a page of many megabytes.
 const POINT_READS_MAX: usize = 2;
+
+/// Maximum number of large responses that the APIs build at once. Each occupies a thread, and needs several times its size.
+const LARGE_RESPONSES_MAX: usize = 2;
 
 /// Maximum number of slow writes that a leader proposes at once. Applying one delays all other writes and
 /// lease renewals. A write is slow if it has ranges, copies values, or may
@@ -76,6 +80,7 @@ pub struct Admission {
     /// One permit for each of `kept_pages_bytes_max` bytes.
     kept_pages: Arc<Semaphore>,
     kept_pages_bytes_max: usize,
+    pub large_responses: Arc<WorkQueue>,
     pub lease_shares: LeaseShares,
 }
 
@@ -141,6 +146,7 @@ impl Admission {
             compactions: Turns::new(1),
             kept_pages: Arc::new(Semaphore::new(kept_pages_bytes_max)),
             kept_pages_bytes_max,
+            large_responses: WorkQueue::new(LARGE_RESPONSES_MAX),
             lease_shares: LeaseShares::default(),
         }
     }
@@ -188,6 +194,15 @@ impl Admission {
     /// `Deadline` if the call times out in the queue. Nothing was written.
     pub async fn slow_write(&self, call: &Call) -> Result<Turn, Error> {
         call.within("other slow writes to finish", self.slow_writes.next(Sender::of(call))).await
+    }
+
+    /// Waits for the client's turn in [`ReadQueue::Point`], for an estimate that reads values before a write. Hold the
+    /// returned turn until the reading has ended.
+    ///
+    /// # Errors
+    /// `Deadline` if the call times out in the queue. Nothing was written.
+    pub async fn point_read(&self, call: &Call) -> Result<Turn, Error> {
+        call.within("other slow reads to finish", self.point_reads.next(Sender::of(call))).await
     }
 
     /// Waits for the client's turn to compact. Hold the returned turn until the compaction is applied, so

@@ -10,8 +10,9 @@ use std::{
 
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use quorate_client::{WatchStream, backend::started_watch};
+use quorate_common::work_queue::WorkQueue;
 use quorate_store::state::{self, Need};
-use quorate_types::{CallOptions, Error, Header, Limit, Range, Watch, WatchUpdate};
+use quorate_types::{CallOptions, Error, Header, Limit, Range, Revision, Watch, WatchUpdate};
 use quorate_watch::{Output, ProgressRequest, wire_bytes};
 use tokio::{
     sync::Notify,
@@ -43,9 +44,19 @@ impl Node {
         self.inner.watches.count()
     }
 
+    /// The revision up to which every idle watch has sent its events. Read it before [`ProgressRequest::is_idle`].
+    pub fn dispatched_revision(&self) -> Revision {
+        self.inner.watches.dispatched()
+    }
+
     /// The size of the largest revision that this member has the memory to send whole to each watch.
     pub fn preferred_revision_bytes(&self) -> usize {
         self.inner.watches.bounds().preferred_revision_bytes()
+    }
+
+    /// The queue in which all APIs build their large responses. The watches of clients wait for room in it.
+    pub fn large_responses(&self) -> &Arc<WorkQueue> {
+        &self.inner.admission.large_responses
     }
 
     /// Starts a watch that also reports its progress whenever `prompt` is notified. With [`Watch::prev_kv`], it ends with
@@ -174,6 +185,9 @@ impl Node {
         let connection = (self.origin != Origin::Program).then_some(self.origin.client());
         let mut watcher = node.watches.watch(watch, connection)?;
         watcher.restrict_to(self.caller.clone());
+        if connection.is_some() {
+            watcher.pace_by(self.large_responses().clone());
+        }
         if let Some(bytes) = whole_bytes_max {
             watcher.split_only_above(bytes);
         }

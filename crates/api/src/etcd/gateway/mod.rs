@@ -3,7 +3,6 @@
 //! The gateway transcodes messages using the protobuf descriptors and calls this member's gRPC services.
 //! Limits and responses are therefore the same as over gRPC, and no route needs its own handler.
 
-mod codec;
 mod headers;
 mod health;
 mod json;
@@ -19,14 +18,13 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use prost_reflect::{MessageDescriptor, MethodDescriptor};
-use quorate_common::env::blocking;
+use quorate_node::Node;
 use quorate_transport::CallMemory;
 use quorate_types::Error;
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Extensions, Status, Streaming, body::Body, client::Grpc, metadata::MetadataValue};
 use tower::Service;
 
-use self::codec::Codec;
 pub use self::{
     health::page,
     routes::{ROUTES, is_route},
@@ -35,22 +33,20 @@ use crate::{
     browser::FromPage,
     etcd::EtcdError,
     json_body::{BodyCharge, BodyLimits},
-    large::Answer,
+    large::{Answer, Builder},
+    raw_codec::Codec,
     refusal,
 };
 
 /// The timeout for receiving a request body.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// A conversion to or from JSON that needs more memory than this runs on a blocking thread, so that it does
-/// not delay heartbeats.
+/// A request that needs more memory than this to be parsed is parsed on a blocking thread, so that it does not delay
+/// heartbeats.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// The approximate memory needed to format a response as JSON, as a multiple of its protobuf size.
-const FORMAT_FACTOR: usize = 4;
-
 /// Answers a request of up to `bytes_max` by calling `services`.
-pub async fn answer<S>(services: S, request: Request<Body>, bytes_max: usize) -> Response<Body>
+pub async fn answer<S>(services: S, node: Node, request: Request<Body>, bytes_max: usize) -> Response<Body>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = !>,
 {
@@ -74,7 +70,7 @@ where
 
     let received = timeout(REQUEST_TIME_MAX, read(charge, body, bytes_max)).await;
     let answered = match received {
-        Ok(Ok(body)) => call(services, memory, head, body, method).await,
+        Ok(Ok(body)) => call(services, &node, memory, head, body, method).await,
         Ok(Err(status)) => Err(status),
         Err(_) => Err(Status::deadline_exceeded(format!(
             "the request body did not arrive within {REQUEST_TIME_MAX:?}"
@@ -85,6 +81,7 @@ where
 
 async fn call<S>(
     services: S,
+    node: &Node,
     memory: Arc<CallMemory>,
     head: Parts,
     body: Bytes,
@@ -93,14 +90,15 @@ async fn call<S>(
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = !>,
 {
-    let requests = stream::iter(parse(&memory, method.clone(), body).await?);
+    let builder = Builder::new(node, &memory);
+    let requests = stream::iter(parse(&builder, method.clone(), body).await?);
     let mut extensions = Extensions::default();
-    extensions.insert(memory.clone());
+    extensions.insert(memory);
     let request = tonic::Request::from_parts(headers::to_metadata(&head.headers), extensions, requests);
 
     // No size limit is needed here, because the services already limit their responses.
     let mut grpc = Grpc::new(services).max_decoding_message_size(usize::MAX);
-    let called = match grpc.streaming(request, codec::path(&method), Codec).await {
+    let called = match grpc.streaming(request, routes::grpc_path(&method), Codec).await {
         Err(status) if method.is_server_streaming() => return Ok(failure_with(&status, error_line(&status))),
         called => called?,
     };
@@ -110,12 +108,12 @@ where
     let mut messages = called.into_inner();
 
     let mut response = if method.is_server_streaming() {
-        respond(StatusCode::OK, lines(memory, method.output(), messages))
+        respond(StatusCode::OK, lines(builder, method.output(), messages))
     } else if let Some(answer) = large {
         respond(StatusCode::OK, large::body(answer, method.output())?)
     } else {
         let message = messages.message().await?.ok_or_else(|| Status::unknown("missing response"))?;
-        let text = format(memory, method.output(), message).await?;
+        let text = builder.json(message.len(), move || json::format(method.output(), &message)).await??;
         respond(StatusCode::OK, Body::new(text))
     };
 
@@ -123,47 +121,18 @@ where
     Ok(response)
 }
 
-/// Runs `work` inline for a small message, or on a blocking thread for a large one. `bytes` are charged to
-/// the memory budget until the work ends, even if the client has disconnected.
-async fn translate<T: Send + 'static>(
-    memory: Arc<CallMemory>,
-    bytes: usize,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Status> {
-    let charge = memory.charge(bytes)?;
-    let work = move || {
-        let translated = work();
-        drop(charge);
-        translated
-    };
-
-    if bytes <= INLINE_BYTES_MAX {
-        return Ok(work());
-    }
-    blocking(work).await.map_err(|panic| Status::internal(panic.to_string()))
-}
-
-async fn parse(
-    memory: &Arc<CallMemory>,
-    method: MethodDescriptor,
-    body: Bytes,
-) -> Result<Vec<Bytes>, Status> {
+async fn parse(builder: &Builder, method: MethodDescriptor, body: Bytes) -> Result<Vec<Bytes>, Status> {
+    let memory = builder.memory();
     let bytes = body.len() + json::parsed_bytes(&body)?;
     memory.wait_for_answer(bytes, Instant::now() + REQUEST_TIME_MAX).await.map_err(refused)?;
-    let messages = translate(memory.clone(), bytes, move || json::parse(&body, &method)).await??;
+
+    let parse = move || json::parse(&body, &method);
+    let messages = if bytes <= INLINE_BYTES_MAX { parse()? } else { builder.queue(bytes, parse).await?? };
 
     // The memory already charged for the request body covers the encoded messages, so charge only for the
     // vector that holds them.
     memory.hold(messages.capacity() * size_of::<Bytes>());
     Ok(messages)
-}
-
-async fn format(
-    memory: Arc<CallMemory>,
-    descriptor: MessageDescriptor,
-    message: Bytes,
-) -> Result<String, Status> {
-    translate(memory, message.len() * FORMAT_FACTOR, move || json::format(descriptor, &message)).await?
 }
 
 fn refused(error: Error) -> Status {
@@ -186,16 +155,19 @@ async fn read(mut charge: BodyCharge<'_>, mut body: Body, bytes_max: usize) -> R
 }
 
 /// Formats each message of a stream as a line. An error, if any, becomes the last line.
-fn lines(memory: Arc<CallMemory>, descriptor: MessageDescriptor, messages: Streaming<Bytes>) -> Body {
-    let texts = messages.and_then(move |message| format(memory.clone(), descriptor.clone(), message));
-    let lines = texts.map(|message| {
-        let line = match message {
-            Ok(message) => format!("{{\"result\":{message}}}\n"),
-            Err(status) => error_line(&status),
-        };
+fn lines(builder: Builder, descriptor: MessageDescriptor, messages: Streaming<Bytes>) -> Body {
+    let lines = messages.and_then(move |message| line(builder.clone(), descriptor.clone(), message));
+    let frames = lines.map(|line| {
+        let line = line.unwrap_or_else(|status| error_line(&status));
         Ok::<_, Status>(Frame::data(Bytes::from(line)))
     });
-    Body::new(StreamBody::new(lines))
+    Body::new(StreamBody::new(frames))
+}
+
+async fn line(builder: Builder, descriptor: MessageDescriptor, message: Bytes) -> Result<String, Status> {
+    let bytes = message.len();
+    let format = move || json::format(descriptor, &message).map(|text| format!("{{\"result\":{text}}}\n"));
+    builder.json(bytes, format).await?
 }
 
 fn error_line(status: &Status) -> String {

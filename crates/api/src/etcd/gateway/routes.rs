@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use http::uri::PathAndQuery;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 use quorate_etcd_proto::DESCRIPTORS;
 
@@ -85,6 +86,12 @@ pub fn method(path: &str) -> Option<MethodDescriptor> {
     let (_, name) = ROUTES.iter().find(|(path, _)| *path == route)?;
     let (service, method) = name.rsplit_once('.')?;
     DESCRIPTOR_POOL.get_service_by_name(service)?.methods().find(|found| found.name() == method)
+}
+
+/// Returns the path of a gRPC call to `method`.
+pub fn grpc_path(method: &MethodDescriptor) -> PathAndQuery {
+    let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+    PathAndQuery::try_from(path).expect("protobuf names are valid in a path")
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use quorate_store::state::Need;
 use quorate_types::{Error, KeyRange, Refusal, Revision, Watch};
 use quorate_watch::ProgressRequest;
 use tokio::time::{Instant, sleep_until};
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 use self::{
     batch::{Item, batches},
@@ -35,7 +35,10 @@ use super::{
     error::{COMPACTED, EtcdError, WATCH_ID_TAKEN, WATCH_RANGE_EMPTY},
     pb::{self, WatchCreateRequest, watch_create_request::FilterType, watch_request::RequestUnion},
 };
-use crate::{Messages, Reply};
+use crate::{
+    Messages, Reply,
+    large::{Builder, encode},
+};
 
 /// The id in the response to a rejected request, and in a progress report about all watches.
 const NO_ID: i64 = -1;
@@ -53,11 +56,13 @@ impl pb::watch_server::Watch for Etcd {
 
     async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Reply<Self::WatchStream> {
         let (call, requests) = EtcdCall::begin(request)?;
+        let builder = Builder::new(&self.node, call.context.memory());
+
         let watches = Multiplexer::new(self.clone(), call, requests.boxed());
         let responses = stream::try_unfold(watches, |mut watches| async {
             Ok(watches.next().await?.map(|response| (response, watches)))
         });
-        Ok(Response::new(responses.boxed()))
+        Ok(encode::streaming(builder, responses.boxed(), |response| response.events.len()))
     }
 }
 

@@ -2,20 +2,13 @@
 //! decoding a large message would delay other tasks.
 
 use bytes::{Buf, BufMut, Bytes};
-use http::uri::PathAndQuery;
-use prost_reflect::MethodDescriptor;
+use quorate_common::pb::codec::buffer_settings;
 use tonic::{
     Status,
-    codec::{DecodeBuf, Decoder, EncodeBuf, Encoder},
+    codec::{BufferSettings, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 
-/// Returns the path of a call to `method`.
-pub fn path(method: &MethodDescriptor) -> PathAndQuery {
-    let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-    PathAndQuery::try_from(path).expect("protobuf names are valid in a path")
-}
-
-/// The codec that the gateway uses for all of its gRPC calls.
+/// The codec with which the JSON APIs call this member's gRPC services.
 pub struct Codec;
 
 impl tonic::codec::Codec for Codec {
@@ -41,6 +34,10 @@ impl Encoder for Codec {
         buffer.put_slice(&message);
         Ok(())
     }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffer_settings()
+    }
 }
 
 impl Decoder for Codec {
@@ -49,5 +46,9 @@ impl Decoder for Codec {
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
         Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffer_settings()
     }
 }
