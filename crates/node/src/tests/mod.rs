@@ -32,6 +32,7 @@ mod auth;
 mod backup;
 mod copies;
 mod disk;
+mod estimates;
 mod identity;
 #[path = "../../../../tests/it/support/idle_time.rs"]
 mod idle_time;

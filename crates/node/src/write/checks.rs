@@ -11,10 +11,14 @@ use quorate_store::state::{self, Command, CostEstimate, Need, Operation};
 use quorate_types::{Error, Limit};
 
 use super::Writes;
+use crate::call::Call;
 
 /// The tombstones of a delete need no free space up to this size, so that a full disk can be cleaned up. They
 /// fit into the reserve.
 const UNCOUNTED_TOMBSTONE_BYTES: usize = 10 << 20;
+
+/// A command that resumes the wait for a lock may use the disk's reserve up to this size, like a delete.
+const RESUMING_BYTES_MAX: usize = 16 << 10;
 
 /// The ends of a command's ranges do not count as part of the request up to this size.
 const UNCOUNTED_END_BYTES: usize = 2 << 20;
@@ -57,6 +61,7 @@ impl Writes {
         &self,
         proposal: &Proposal,
         held: Option<Retained>,
+        call: &Call,
     ) -> Result<CostEstimate, Error> {
         let command = proposal.command();
         if self.state.check(&command.caller, Need::Run(command)).is_err() {
@@ -65,12 +70,16 @@ impl Writes {
             return Ok(CostEstimate::default());
         }
 
+        // The estimate reads the values that the command copies, and no others.
+        let reads_values = command.op.copied_values() > 0;
+        let turn = if reads_values { Some(self.admission.point_read(call).await?) } else { None };
+
         let may_refuse = command.session.is_none() && self.leadership.has_applied_earlier_terms();
         let state = self.state.clone();
         let proposal = proposal.clone();
         let rules = self.members.rules().unwrap_or_default();
         let checking = blocking(move || {
-            let _held = held;
+            let _held = (held, turn);
             state.estimate_cost(rules, &proposal.command().op)
         });
 
@@ -87,7 +96,10 @@ impl Writes {
         self.members.check_format(op)?;
         self.check_room(op)?;
 
-        let purpose = Purpose::of(proposal, || self.state.view());
+        let purpose = match Purpose::of(proposal, || self.state.view()) {
+            Purpose::Add if proposal.size() <= RESUMING_BYTES_MAX && self.resumes(op) => Purpose::Keep,
+            purpose => purpose,
+        };
         self.peers.check_space(purpose, || self.leadership.voters())?;
 
         // Entries that are still in flight may change the values that this command copies, so assume that

@@ -182,8 +182,16 @@ impl Writes {
             Held { tracked: None, response: None, slow_permit: None, write_permit: call.permit.clone() };
         let op = &proposal.command().op;
 
-        // Slow writes and compactions wait for a permit of their own, so that they cannot pile up in the log. The rare
-        // steps are boxed, so that they do not inflate the future of every write.
+        // A session stores each response for retries, so a member with little memory estimates its size. That comes before
+        // the permit of a slow write, which other writes need while the estimate waits to read values. The rare steps are
+        // boxed, so that they do not inflate the future of every write.
+        let mut response_bytes = None;
+        if self.limits_response(&proposal) {
+            let estimating = Box::pin(self.estimate_response(&proposal, call));
+            response_bytes = Some(estimating.await.map_err(Attempt::Final)?);
+        }
+
+        // Slow writes and compactions wait for a permit of their own, so that they cannot pile up in the log.
         let is_expensive = self.state.is_expensive(op);
         if is_expensive || self.state.may_read_slowly(op) {
             let permit = Box::pin(self.admission.slow_write(call)).await.map_err(Attempt::Final)?;
@@ -197,7 +205,8 @@ impl Writes {
         // This check is slow too, so it runs under the permit.
         let (mut tombstone_bytes, mut refusal) = (0, None);
         if is_expensive {
-            let cost = self.check_work(&proposal, held.permits()).await.map_err(Attempt::Final)?;
+            let cost =
+                Box::pin(self.check_work(&proposal, held.permits(), call)).await.map_err(Attempt::Final)?;
             call.check_time("the write to be checked").map_err(Attempt::Final)?;
 
             // Copies of stored values must fit into the smallest voter's memory. In a session, the write may be a retry of
@@ -208,14 +217,13 @@ impl Writes {
                 Err(error) => {
                     proposal = checks::substitute(proposal.command()).map_err(Attempt::Final)?;
                     refusal = Some(Box::new(error));
+                    response_bytes = response_bytes.and(Some(0));
                 }
             }
         }
 
-        // A session stores each response for retries. A member with little memory reserves room for it first.
-        if self.limits_response(&proposal) {
-            let reserving = Box::pin(self.reserve_response(&proposal, held.slow_permit.clone()));
-            held.response = reserving.await.map_err(Attempt::Final)?;
+        if let Some(bytes) = response_bytes {
+            held.response = self.reserve_response(&proposal, bytes).map_err(Attempt::Final)?;
         }
 
         // A revocation, a change of permissions or a put on a lease can race with a lease's renewal or expiry. Track

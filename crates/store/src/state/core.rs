@@ -18,6 +18,7 @@ use quorate_types::{KeyRange, LeaseId, LogId, Revision, mutant::Mutant};
 
 use super::{
     Corruption, Membership, ReadError, View,
+    apply::budget::value_sizes::ValueSizes,
     auth::rules::Facts,
     commit,
     compaction::Progress,
@@ -165,6 +166,8 @@ pub(crate) struct Core {
     pub outlines: Mutex<Outlines>,
     /// Lets later pages of a listing reuse the count of the first. No other lock is taken while this one is held.
     pub checkpoints: Mutex<Checkpoints>,
+    /// Lets an estimate skip the values that an earlier one has read. No other lock is taken while this one is held.
+    pub value_sizes: Mutex<ValueSizes>,
 }
 
 impl Core {
@@ -215,8 +218,14 @@ impl Core {
             repeated_compactions: VecDeque::new(),
         });
         let progress = Mutex::new(progress);
-        let core =
-            Core { engine, published, progress, outlines: Mutex::default(), checkpoints: Mutex::default() };
+        let core = Core {
+            engine,
+            published,
+            progress,
+            outlines: Mutex::default(),
+            checkpoints: Mutex::default(),
+            value_sizes: Mutex::default(),
+        };
         Ok((core, journal))
     }
 

@@ -91,7 +91,7 @@ mod view;
 pub use self::{
     apply::{
         batch::ApplyBatch,
-        budget::{BYTES_COPIED_MAX, LEASE_STEP_KEYS, estimate::CostEstimate},
+        budget::{BYTES_COPIED_MAX, LEASE_STEP_KEYS, estimate::CostEstimate, pairs::PairBytes},
         claims::{Claim, Claimant, LockCall},
         etcd::{EtcdOp, EtcdPut, EtcdRange, EtcdTxn},
         import::Import,

@@ -7,11 +7,11 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use quorate_common::env::blocking;
-use quorate_raft::types::{Proposal, Retained};
-use quorate_store::state::{Need, RESPONSES_BYTES_MAX, ResponseUse, SMALL_PAIRS_BYTES_MAX};
-use quorate_types::Error;
+use quorate_raft::types::Proposal;
+use quorate_store::state::{Need, PairBytes, RESPONSES_BYTES_MAX, ResponseUse, SMALL_PAIRS_BYTES_MAX};
+use quorate_types::{Capacity, Error};
 
-use crate::write::Writes;
+use crate::{call::Call, write::Writes};
 
 /// When to repeat a write whose response does not fit. Busy clients acknowledge their responses sooner than this.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -38,62 +38,81 @@ impl Writes {
         proposal.command().session.is_some() && self.budgets().responses < RESPONSES_BYTES_MAX
     }
 
-    /// Reserves memory for the response to a proposal, or fails with `Overloaded`. A slow write is measured on a blocking
-    /// thread, which keeps `slow_permit` until it ends.
-    pub(in crate::write) async fn reserve_response(
+    /// Estimates the size of the pairs in the response to a proposal. Values that are slow to read wait for the queue of
+    /// point reads. Fails with `Overloaded` before that if the response is already known not to fit.
+    pub(in crate::write) async fn estimate_response(
         &self,
         proposal: &Proposal,
-        slow_permit: Option<Retained>,
+        call: &Call,
+    ) -> Result<u64, Error> {
+        let command = proposal.command();
+        let stores_response =
+            command.session.as_ref().and_then(|request| self.state.response_use(request)).is_some();
+
+        // A refusal would reveal the size of values that the caller may not read.
+        if !stores_response || self.state.check(&command.caller, Need::Run(command)).is_err() {
+            return Ok(0);
+        }
+        if !self.state.is_expensive(&command.op) && !self.state.may_read_slowly(&command.op) {
+            return Ok(self.state.estimate_pair_bytes(&command.op));
+        }
+
+        // This only tests for room, so that a hopeless write joins no queue.
+        let known = self.state.known_pair_bytes(&command.op);
+        let (PairBytes::Exactly(bytes) | PairBytes::AtLeast(bytes)) = known;
+        drop(self.reserve_response(proposal, bytes)?);
+        if known == PairBytes::Exactly(bytes) {
+            return Ok(bytes);
+        }
+
+        let turn = self.admission.point_read(call).await?;
+        let (state, proposal) = (self.state.clone(), proposal.clone());
+        let estimating = blocking(move || {
+            let _turn = turn;
+            state.estimate_pair_bytes(&proposal.command().op)
+        });
+        estimating.await.map_err(|panic| Error::Stopped(panic.to_string()))
+    }
+
+    /// Reserves memory for the response to a proposal, which has `bytes` of pairs, or fails with `Overloaded`.
+    pub(in crate::write) fn reserve_response(
+        &self,
+        proposal: &Proposal,
+        bytes: u64,
     ) -> Result<Option<Reserved>, Error> {
         let Some(request) = &proposal.command().session else { return Ok(None) };
-        let bytes = self.estimate_pair_bytes(proposal, slow_permit).await?;
         let budget = self.budgets().responses;
 
         // Lock first. A response leaves the unstored ones only after it is stored, so it is counted at least once.
         let mut unstored = self.unstored.0.lock();
         let Some(stored) = self.state.response_use(request) else { return Ok(None) };
         if !fits(bytes, ResponseUse { of_others: stored.of_others + *unstored, ..stored }, budget) {
-            let what = "the memory for stored responses".to_owned();
+            let what = Capacity::ResponseMemory.name().to_owned();
             return Err(Error::Overloaded { what, limit: budget, retry_after: RETRY_AFTER });
         }
 
         *unstored += bytes;
         Ok((bytes > 0).then(|| Reserved { unstored: self.unstored.clone(), bytes }))
     }
-
-    async fn estimate_pair_bytes(
-        &self,
-        proposal: &Proposal,
-        slow_permit: Option<Retained>,
-    ) -> Result<u64, Error> {
-        // A refusal would reveal the size of values that the caller may not read.
-        let command = proposal.command();
-        if self.state.check(&command.caller, Need::Run(command)).is_err() {
-            return Ok(0);
-        }
-        if slow_permit.is_none() {
-            return Ok(self.state.estimate_pair_bytes(&command.op));
-        }
-
-        let (state, proposal) = (self.state.clone(), proposal.clone());
-        let estimating = blocking(move || {
-            let _permit = slow_permit;
-            state.estimate_pair_bytes(&proposal.command().op)
-        });
-        estimating.await.map_err(|panic| Error::Stopped(panic.to_string()))
-    }
 }
 
-/// Whether a response with `bytes` of pairs may be stored.
+/// Whether a response with `bytes` of pairs may be stored. If it may not, a larger one may not either.
 pub(super) fn fits(bytes: u64, stored: ResponseUse, budget: u64) -> bool {
-    // Small responses get more room, so that large ones cannot crowd them out.
     let is_small = bytes <= SMALL_PAIRS_BYTES_MAX;
-    let limit = if is_small { budget + budget / 4 } else { budget };
-
-    if !stored.is_oldest {
-        return stored.of_others + stored.kept + bytes <= limit;
-    }
 
     // A client can acknowledge nothing until its oldest request is answered, so its later responses must not block that.
-    is_small || bytes <= stored.freed || stored.of_others + bytes <= limit
+    // One such response may exceed the budget. Otherwise busy sessions would starve a larger response, and sessions that
+    // each need a little more than they free would wait for each other forever.
+    if stored.is_oldest {
+        return is_small || bytes <= stored.freed || stored.of_others < budget;
+    }
+
+    // A write that returns no pairs always frees the large response that it acknowledges.
+    if bytes == 0 && stored.freed > SMALL_PAIRS_BYTES_MAX {
+        return true;
+    }
+
+    // Small responses get more room, so that large ones cannot crowd them out.
+    let limit = if is_small { budget + budget / 4 } else { budget };
+    stored.of_others + stored.kept + bytes <= limit
 }

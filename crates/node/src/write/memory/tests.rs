@@ -14,6 +14,13 @@ fn writers_are_told_to_retry_only_if_a_compaction_can_make_room_in_the_index() {
 }
 
 #[test]
+fn returning_waiters_add_a_bounded_history_to_a_full_index() {
+    let has_room = |live, history| has_room_for_version(IndexUse { live, history }, 64);
+    assert!(has_room(640, 16) && has_room(10, 70));
+    assert!(!has_room(640, 17) && !has_room(10, 71));
+}
+
+#[test]
 fn sessions_can_be_opened_however_full_the_table_is() {
     let budgets = StateBudgets::beside_index(index_bytes_max(256 * MIB));
     let fit =
@@ -33,12 +40,16 @@ fn a_full_budget_for_responses_still_lets_every_session_advance() {
         (large, 5, 0, 0, false, true),
         (large, 5, 1, 0, false, false),
         (large, 5, 8, 0, true, true),
-        (large, 6, 0, 0, true, false),
+        (large, 7, 0, 0, true, true),
+        (large, 8, 0, 0, true, false),
+        (large, 8, 0, 2, true, false),
         (large, 60, 0, 3, true, true),
         (large, 60, 0, 3, false, false),
         (small, 9, 0, 0, false, true),
         (small, 9, 1, 0, false, false),
         (small, 60, 8, 0, true, true),
+        (0, 60, 8, 1, false, true),
+        (0, 60, 8, 0, false, false),
     ];
 
     for case @ (bytes, of_others, kept, freed, is_oldest, expected) in cases {

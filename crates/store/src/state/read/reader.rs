@@ -20,7 +20,7 @@ use super::{
 use crate::state::index::IndexUse;
 use crate::state::{
     Auth, Caller, Corruption, CostEstimate, Denial, EventFilter, HistoryBounds, HistoryPage, HistoryPart,
-    HistoryQuery, Hold, LockCall, Need, Operation, ReadError, Rules, View,
+    HistoryQuery, Hold, LockCall, Need, Operation, PairBytes, ReadError, Rules, View,
     apply::{
         budget::{estimate, pairs},
         value_reads::ValueReads,
@@ -195,6 +195,12 @@ impl StateReader {
     /// Estimates the size of the pairs in the response to a command. This reads as many values as applying it.
     pub fn estimate_pair_bytes(&self, op: &Operation) -> u64 {
         pairs::estimate_pair_bytes(&self.shared.core(), op)
+    }
+
+    /// Returns what is known about the size of the pairs in the response to a command, without reading the engine. This
+    /// can run on an async runtime's thread.
+    pub fn known_pair_bytes(&self, op: &Operation) -> PairBytes {
+        pairs::known_pair_bytes(&self.shared.core(), op)
     }
 
     /// Returns whether reading even one uncached value can take milliseconds.

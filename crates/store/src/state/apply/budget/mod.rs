@@ -6,6 +6,7 @@
 
 pub mod estimate;
 pub mod pairs;
+pub mod value_sizes;
 
 use std::cell::Cell;
 
