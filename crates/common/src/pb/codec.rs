@@ -15,9 +15,9 @@ use prost::{
 use quorate_types::{Error, Limit, MESSAGE_PARTS_MAX as PARTS_MAX};
 use tonic::{
     Status,
-    codec::{DecodeBuf, Decoder},
+    codec::{BufferSettings, DecodeBuf, Decoder},
 };
-use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
+use tonic_prost::{ProstDecoder, ProstEncoder};
 
 use super::{convert::to_status, v1};
 
@@ -28,6 +28,13 @@ pub const CHECKED_BYTES_MIN: usize = 8 << 10;
 /// receive buffer. Normally they are slices that keep the whole buffer alive, so one slow call could pin
 /// megabytes. The Rust client's messages stay within this size.
 const SHARED_BYTES_MAX: usize = 32 << 10;
+
+/// The initial size of the buffer that a call keeps for each direction. It grows with the messages. At tonic's default of
+/// 8 KiB, the buffers would be most of the memory of a watch stream or a waiter.
+const BUFFER_BYTES: usize = 1 << 10;
+
+/// The messages of a stream that are ready are sent together, up to this size. This is tonic's default.
+const BATCH_BYTES: usize = 32 << 10;
 
 /// Messages nested deeper than this are not counted, because prost refuses them.
 const DEPTH_MAX: usize = 100;
@@ -120,7 +127,7 @@ where
     type Decoder = CheckedDecoder<U, S>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstCodec::<T, U>::default().encoder()
+        ProstEncoder::new(buffer_settings())
     }
 
     fn decoder(&mut self) -> Self::Decoder {
@@ -154,6 +161,15 @@ impl<U: Message + Default + 'static, S: Shapes> Decoder for CheckedDecoder<U, S>
         message.advance(bytes);
         Ok(Some(copied))
     }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffer_settings()
+    }
+}
+
+/// Returns the sizes of a call's buffers.
+pub fn buffer_settings() -> BufferSettings {
+    BufferSettings::new(BUFFER_BYTES, BATCH_BYTES)
 }
 
 /// Checks the number of parts of an encoded message.
