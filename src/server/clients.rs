@@ -13,7 +13,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
-use super::resources;
+use super::{resources, room};
 use crate::node::Node;
 
 /// How long a client can be silent before it is pinged.
@@ -118,6 +118,7 @@ pub(super) async fn serve_port<IO>(
 {
     let (config, connections) = (node.config(), port.connections.clone());
     let settings = settings(&node, &port);
+    let resize = room::follow_data(&node, &connections, port.tls.is_some());
     let (services, health) = quorate_api::services(&node.inner, port).await;
     let follow = health.follow(node.readiness(), node.inner.sickness_changes());
     let stop = CancellationToken::new();
@@ -127,6 +128,7 @@ pub(super) async fn serve_port<IO>(
         () = &mut serving => return,
         () = follow => {} // The node has stopped.
         () = shutdown => {}
+        never = resize => match never {},
     }
     health.stop_serving().await;
     stop.cancel();

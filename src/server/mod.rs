@@ -11,6 +11,7 @@ mod handle;
 mod listen;
 mod probes;
 mod resources;
+mod room;
 
 use std::{future::Future, io, net::SocketAddr, pin::pin, sync::Arc};
 

@@ -7,6 +7,8 @@ use quorate_transport::CallMemory;
 use quorate_types::Error;
 use tokio::time::Instant;
 
+use crate::charges::JSON_BYTES;
+
 /// The limits of a JSON API on a request.
 pub struct BodyLimits {
     /// The size of the largest body.
@@ -41,6 +43,7 @@ impl<'a> BodyCharge<'a> {
         memory.note_deadline();
         if head.version == Version::HTTP_2 {
             memory.try_hold_buffer(bytes)?;
+            memory.take_room(JSON_BYTES);
         } else {
             memory.wait_for_request(bytes, Instant::now() + limits.wait_max).await?;
         }

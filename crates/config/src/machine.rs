@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use quorate_common::env::is_simulated;
 use quorate_types::Limits;
 
 use crate::{Config, HISTORY_KEPT_MIN};
@@ -14,6 +15,15 @@ const INDEX_BYTES_MIN: u64 = 8 << 20;
 
 /// The smallest budget for stored responses. It holds the largest response.
 const RESPONSES_BYTES_MIN: u64 = 4 << 20;
+
+/// A simulation divides the smallest budgets by this, so that a short run can fill them.
+const SIMULATION_SCALE: u64 = 128;
+
+/// The heap of a member without data or clients, once its caches of log entries and pages are full.
+const IDLE_BYTES: u64 = 24 << 20;
+
+/// Connections get `1 / CONNECTIONS_FRACTION` of the memory even if a setting lets the data take more than its usual share.
+const CONNECTIONS_FRACTION: u64 = 64;
 
 /// The memory that this process may use. A machine that does not say is assumed to have 4 GiB.
 pub fn memory() -> u64 {
@@ -49,11 +59,12 @@ pub struct StateBudgets {
 impl StateBudgets {
     /// Returns the budgets of a member with this limit on its index.
     pub fn beside_index(index_bytes_max: u64) -> StateBudgets {
-        let index = index_bytes_max.max(INDEX_BYTES_MIN);
+        let scale = if is_simulated() { SIMULATION_SCALE } else { 1 };
+        let index = index_bytes_max.max(INDEX_BYTES_MIN / scale);
         StateBudgets {
             table: index.saturating_add(index / 4),
             session_reserve: index / 8,
-            responses: (index / 4).max(RESPONSES_BYTES_MIN),
+            responses: (index / 4).max(RESPONSES_BYTES_MIN / scale),
         }
     }
 }
@@ -68,6 +79,23 @@ pub fn client_bytes_max(limits: &Limits, memory: u64) -> usize {
     limits.client_bytes_max.unwrap_or((memory as usize / 4).min(128 << 20).max(limits.client_bytes_min()))
 }
 
+/// Returns the budget for client calls of a member that has `memory` to itself, unless the operator sets one.
+fn dedicated_client_bytes(limits: &Limits, memory: u64) -> usize {
+    client_bytes_max(limits, memory).max(memory as usize / 8)
+}
+
+/// Returns the memory for connections and their waiters, while the state and the watches take `data_bytes`. It is what
+/// remains after the default budgets for everything that can fill within a moment: calls, events and caches.
+pub fn connection_bytes_max(memory: u64, data_bytes: u64) -> u64 {
+    let limits = Limits::default();
+    let calls = dedicated_client_bytes(&limits, memory) as u64;
+    let events_and_long_keys = watch_bytes_max(&limits, memory) as u64;
+    let value_cache = memory / 32;
+
+    let taken = IDLE_BYTES + calls + events_and_long_keys + value_cache + data_bytes;
+    memory.saturating_sub(taken).max(memory / CONNECTIONS_FRACTION)
+}
+
 /// Sets the defaults for a member that has `memory` to itself. `is_set` says whether the operator has chosen a setting.
 pub fn dedicate(config: &mut Config, memory: u64, is_set: impl Fn(&str) -> bool) {
     if !is_set("index_bytes_max") {
@@ -76,7 +104,7 @@ pub fn dedicate(config: &mut Config, memory: u64, is_set: impl Fn(&str) -> bool)
     if !is_set("value_cache_bytes") {
         config.value_cache_bytes = memory as usize / 32;
     }
-    let client_bytes = client_bytes_max(&config.limits, memory).max(memory as usize / 8);
+    let client_bytes = dedicated_client_bytes(&config.limits, memory);
     config.limits.client_bytes_max.get_or_insert(client_bytes);
 
     // A `history_kept` of 0 keeps everything, but a minimum of 0 would protect nothing.
@@ -124,6 +152,29 @@ mod tests {
                 OVERHEAD_BYTES + 2 * (index_bytes_max(memory) * 5 / 4) + 2 * (memory / 32) + memory / 8
                     < memory
             );
+        }
+    }
+
+    #[test]
+    fn all_budgets_together_fit_into_the_memory() {
+        for mib in (128..8192).chain((8192..1 << 20).step_by(1024)) {
+            let memory: u64 = mib << 20;
+            let mut config = Config::default();
+            dedicate(&mut config, memory, |_| false);
+
+            let state = StateBudgets::beside_index(config.index_bytes_max);
+            let watches = watch_bytes_max(&config.limits, memory) as u64;
+            let data =
+                config.index_bytes_max + state.table + state.session_reserve + state.responses + watches;
+
+            let calls = client_bytes_max(&config.limits, memory) as u64;
+            let events_and_long_keys = watches;
+            let others = IDLE_BYTES + config.value_cache_bytes as u64 + calls + events_and_long_keys;
+
+            for data in [0, data / 2, data] {
+                let total = data + connection_bytes_max(memory, data) + others;
+                assert!(total <= memory, "{} MiB of budgets in {mib} MiB", total >> 20);
+            }
         }
     }
 

@@ -6,6 +6,7 @@ use quorate_raft::{read_lease::ReadLeases, traffic::PeerTraffic};
 use quorate_telemetry::{measures::Measures, trace::Tracer};
 use quorate_transport::Connections;
 use quorate_types::NodeId;
+use quorate_watch::Bounds;
 
 use super::{Node, QueueLoad};
 
@@ -30,6 +31,13 @@ impl Node {
     /// Returns the connections of the peer port.
     pub fn peer_connections(&self) -> &Connections {
         &self.inner.peer_connections
+    }
+
+    /// Returns the memory that the index, the leases, the stored responses and the watches take now, in bytes.
+    pub fn data_bytes(&self) -> u64 {
+        let state = &self.inner.state;
+        let watches = Bounds::bytes_of(self.inner.watches.count()) as u64;
+        state.index_bytes() + state.table_use().total() + state.session_bytes() + watches
     }
 
     /// Returns the name and the used share of each queue and store that has a limit.

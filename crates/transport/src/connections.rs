@@ -24,6 +24,7 @@ use super::{
     inbox::Inboxes,
     long_lived::OpenCalls,
     memory::{Memory, Share},
+    room::Allowance,
     waiting::Queue,
 };
 
@@ -40,11 +41,14 @@ const SEARCH_PAUSE_MS: u64 = 100;
 /// The fewest guests that a port admits. A large port admits a sixteenth of its limit.
 const GUESTS_MIN: usize = 8;
 
+/// At most `1 / SHED_FRACTION` of the connections are shed at a time, because that may already free enough memory.
+const SHED_FRACTION: usize = 8;
+
 /// Limits of one port.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The maximum number of connections. Guests and those that are closing do not count, so the total can
-    /// exceed this by an eighth.
+    /// The maximum number of connections, if their [`Room`](super::Room) is large enough. Guests and those that are closing
+    /// do not count, so the total can exceed this by an eighth.
     pub connections_max: usize,
     /// The name under which error messages report `bytes_max`.
     pub bytes_name: &'static str,
@@ -98,6 +102,7 @@ pub struct Connection {
     /// when the connection was accepted.
     used_at_ms: AtomicU64,
     has_renewed: AtomicBool,
+    is_http1: AtomicBool,
     /// Whether the client has missed a ping, and sent nothing since.
     is_silent: AtomicBool,
     port: Weak<Connections>,
@@ -118,6 +123,7 @@ impl Connection {
             sent: AtomicU64::new(0),
             used_at_ms: AtomicU64::new(0),
             has_renewed: AtomicBool::new(false),
+            is_http1: AtomicBool::new(false),
             is_silent: AtomicBool::new(false),
             port: Weak::new(),
             close: CancellationToken::new(),
@@ -158,6 +164,19 @@ impl Connection {
         self.close.cancelled().await;
     }
 
+    pub(super) fn is_closing(&self) -> bool {
+        self.close.is_cancelled()
+    }
+
+    /// Records that the connection carries only one call at a time. Call this before its first call.
+    pub(super) fn note_http1(&self) {
+        self.is_http1.store(true, Relaxed);
+    }
+
+    pub(super) fn is_http1(&self) -> bool {
+        self.is_http1.load(Relaxed)
+    }
+
     /// Records that a lease depends on this connection, which protects its slot.
     pub fn record_renewal(&self) {
         self.has_renewed.store(true, Relaxed);
@@ -174,13 +193,25 @@ impl Connection {
             return Ok(());
         }
 
-        if open.evict_idle(port.max, port.now_ms()) || open.evict_greedy(self.address) {
+        if open.evict_idle(port.max(), port.now_ms()) || open.evict_greedy(self.address) {
             open.give_slot(self);
             return Ok(());
         }
+        Err(self.port_is_full())
+    }
 
+    /// Checks that a call which waits on this connection leaves slots for other clients.
+    pub(super) fn check_occupancy(&self, allowance: Allowance) -> Result<(), Error> {
+        let Some(port) = self.port.upgrade().filter(|_| self.is_http1()) else { return Ok(()) };
+
+        let occupied = port.memory.room().occupied.load(Relaxed);
+        if occupied < allowance.of(port.max) { Ok(()) } else { Err(self.port_is_full()) }
+    }
+
+    pub(super) fn port_is_full(&self) -> Error {
         let what = "limits.connections_max".to_owned();
-        Err(Error::Overloaded { what, limit: port.max as u64, retry_after: Duration::from_secs(1) })
+        let limit = self.port.upgrade().map_or(0, |port| port.max() as u64);
+        Error::Overloaded { what, limit, retry_after: Duration::from_secs(1) }
     }
 
     fn is_unused(&self, now_ms: u64) -> bool {
@@ -224,9 +255,27 @@ impl Connections {
         self.open.lock().by_id.values().map(|connection| connection.moved()).sum()
     }
 
-    /// The maximum number of connections.
+    /// The maximum number of connections. It is below the configured limit while there is no room for that many.
     pub fn max(&self) -> usize {
-        self.max
+        self.max.min(self.memory.room().connections_max().max(1))
+    }
+
+    /// The number of connections that have a slot beyond the maximum, because that has dropped.
+    pub fn excess(&self) -> usize {
+        self.open.lock().slots().saturating_sub(self.max())
+    }
+
+    /// Evicts a part of the [excess](Connections::excess), and returns how many connections that is. Those on which a lease
+    /// depends go last.
+    pub fn shed(&self) -> usize {
+        let mut open = self.open.lock();
+        let slots = open.slots();
+        let count = slots.saturating_sub(self.max()).min(slots.div_ceil(SHED_FRACTION));
+
+        if !open.evict_where(count, |_, connection| !connection.has_renewed.load(Relaxed)) {
+            open.evict_where(count, |_, _| true);
+        }
+        slots - open.slots()
     }
 
     /// Returns the memory budget shared by all connections.
@@ -236,12 +285,13 @@ impl Connections {
 
     /// Admits a connection from `address`. Returns `None` while too many evicted ones are still closing.
     pub fn admit(self: &Arc<Self>, address: Option<IpAddr>) -> Option<Admitted> {
-        let guests_max = (self.max / 16).max(GUESTS_MIN);
+        let max = self.max();
+        let guests_max = (max / 16).max(GUESTS_MIN);
         let mut open = self.open.lock();
 
         // Evict even if this connection is then refused, so that a later one finds room.
-        let has_slot = open.evict_idle(self.max, self.now_ms());
-        if open.by_id.len() >= self.max + 2 * guests_max {
+        let has_slot = open.evict_idle(max, self.now_ms());
+        if open.by_id.len() >= max.max(open.slots()) + 2 * guests_max {
             return None;
         }
         if !has_slot && open.guests.len() >= guests_max {
@@ -274,8 +324,12 @@ impl Connections {
 }
 
 impl Open {
+    fn slots(&self) -> usize {
+        self.by_id.len() - self.closing - self.guests.len()
+    }
+
     fn has_free_slot(&self, max: usize) -> bool {
-        self.by_id.len() - self.closing - self.guests.len() < max
+        self.slots() < max
     }
 
     fn give_slot(&mut self, guest: &Connection) {
@@ -299,7 +353,7 @@ impl Open {
     }
 
     fn evict(&mut self, connection: &Connection) {
-        debug_assert!(!connection.close.is_cancelled(), "a connection is evicted twice");
+        debug_assert!(!connection.is_closing(), "a connection is evicted twice");
         self.vacate(connection);
         connection.close.cancel();
         self.closing += 1;
@@ -328,8 +382,7 @@ impl Open {
     /// Evicts up to `count` connections with a slot, and returns whether there were any. Idle connections go first, then
     /// those of the address with the most slots, then the least recently used.
     fn evict_where(&mut self, count: usize, may_go: impl Fn(usize, &Connection) -> bool) -> bool {
-        let staying =
-            self.by_id.values().filter(|it| !it.close.is_cancelled() && !self.guests.contains(&it.id));
+        let staying = self.by_id.values().filter(|it| !it.is_closing() && !self.guests.contains(&it.id));
         let mut chosen: Vec<_> =
             staying.filter(|it| may_go(self.slots_of(it.address), it)).cloned().collect();
         chosen.sort_by_cached_key(|it| {
@@ -377,7 +430,7 @@ impl Admitted {
 impl Drop for Admitted {
     fn drop(&mut self) {
         let mut open = self.connections.open.lock();
-        if self.connection.close.is_cancelled() {
+        if self.connection.is_closing() {
             // The eviction has already freed the slot.
             open.closing -= 1;
         } else {
@@ -407,7 +460,7 @@ mod tests {
     }
 
     fn is_closing(admitted: &Admitted) -> bool {
-        admitted.connection.close.is_cancelled()
+        admitted.connection.is_closing()
     }
 
     #[tokio::test(start_paused = true)]

@@ -46,6 +46,7 @@ where
     S: Service<Request<Body>, Response = Response<Body>, Error = !>,
 {
     let connection = &admitted.connection;
+    connection.note_http1();
     let service = Mutex::new(service);
 
     // True from the end of the request until its answer is ready. During that time a silent client is waiting

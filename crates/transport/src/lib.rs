@@ -15,6 +15,8 @@
 //! - *Connections.* At the connection limit, idle connections are evicted (`connections`). A new
 //!   connection must complete its handshake within seconds. One that misses a ping is closed when others need its resources (`silence`).
 //! - *Long-lived calls*, such as watches, leave room for short ones (`long_lived`).
+//! - *Room.* Connections and long-lived calls take memory even while they transfer nothing. Where that is scarce, the port
+//!   accepts fewer of both (`room`).
 //! - *Memory.* Requests are charged from their first byte until their call ends, and answers until they are
 //!   sent (`memory`). Beyond the limit, new calls are refused, and stalled calls are aborted on the
 //!   connections that hold the most memory. Idle calls with large buffers are aborted too (`buffers`).
@@ -40,6 +42,7 @@ mod inbox;
 mod long_lived;
 mod memory;
 mod request;
+mod room;
 mod silence;
 mod stall;
 #[cfg(test)]
@@ -71,8 +74,9 @@ pub use self::{
     connections::{Connections, Limits},
     gzip::decompress,
     long_lived::{BURST_CALLS_MAX, CallLimits, LongLived},
-    memory::{CallMemory, Memory},
+    memory::{CALL_BYTES, CallMemory, Memory},
     request::HEADER_BYTES,
+    room::{Room, connection_bytes},
     silence::Pauses,
     tls::Acceptor,
 };

@@ -28,7 +28,9 @@ impl LongLived {
 /// The limits on calls that follow from a port's memory budget.
 #[derive(Clone, Copy, Debug)]
 pub struct CallLimits {
-    /// Watch streams on all connections. They take half of the budget.
+    /// The calls that fill the shared pool. Watch streams and waiters together get only an [allowance](super::room) of them.
+    pub port_calls: usize,
+    /// Watch streams on all connections. They take half of the budget. Waiters get an allowance of the same number.
     pub port_watches: usize,
     /// Watch streams on one connection. They take half of the memory that it may use.
     pub watches: usize,
@@ -46,7 +48,8 @@ impl CallLimits {
         let watches = port_watches / 2;
         let calls = (watches + watches / 4).max(BURST_CALLS_MAX);
         let waiters = watches + watches / 8;
-        CallLimits { port_watches, watches, waiters, long_lived: waiters + watches / 16, calls }
+        let port_calls = port_watches + watches;
+        CallLimits { port_calls, port_watches, watches, waiters, long_lived: waiters + watches / 16, calls }
     }
 }
 

@@ -9,7 +9,7 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -24,6 +24,7 @@ use super::{
     buffers::Buffers,
     connections::Connection,
     long_lived::{BURST_CALLS_MAX, CallLimits, LongLived},
+    room::{Allowance, Room},
     stall,
 };
 
@@ -73,6 +74,9 @@ pub struct Memory {
     connections: AtomicUsize,
     /// The number of watch streams on all connections.
     watches: AtomicUsize,
+    /// The number of waiters on all connections.
+    waiters: AtomicUsize,
+    room: Room,
     /// Demand from calls that were refused because they did not fit in the shared pool.
     demand: Demand,
     /// The number of calls that wait for memory, on all connections.
@@ -89,6 +93,8 @@ impl Memory {
             blocks: AtomicIsize::new(0),
             connections: AtomicUsize::new(0),
             watches: AtomicUsize::new(0),
+            waiters: AtomicUsize::new(0),
+            room: Room::default(),
             demand: Demand::default(),
             waiting: AtomicUsize::new(0),
             overdraft: AtomicUsize::new(0),
@@ -97,6 +103,11 @@ impl Memory {
 
     pub fn bytes_max(&self) -> usize {
         self.bytes_max
+    }
+
+    /// Returns the memory for the connections themselves, which is not a part of this budget.
+    pub fn room(&self) -> &Room {
+        &self.room
     }
 
     /// Returns the bytes held by all calls, rounded down to whole blocks for each connection.
@@ -137,6 +148,7 @@ impl Drop for Memory {
         // Every call and connection keeps the budget alive, so all of them have returned what they took.
         debug_assert_eq!(*self.blocks.get_mut(), 0, "memory stays charged to a closed port");
         debug_assert_eq!(*self.watches.get_mut(), 0, "a closed port counts watches");
+        debug_assert_eq!(*self.waiters.get_mut(), 0, "a closed port counts waiters");
         debug_assert_eq!(*self.waiting.get_mut(), 0, "a closed port counts waiting calls");
         debug_assert_eq!(*self.overdraft.get_mut(), 0, "a closed port has an overdraft");
     }
@@ -251,6 +263,10 @@ pub struct CallMemory {
     pub(super) overdraft: AtomicUsize,
     /// Whether the call counts as each kind of [`LongLived`]. An HTTP request can make several gRPC calls.
     claimed: [AtomicBool; LongLived::ALL.len()],
+    /// The bytes that the call takes of the port's [`Room`].
+    room_bytes: AtomicUsize,
+    /// The limit for new waiters that had been reached when the call arrived.
+    crowding: OnceLock<Box<Error>>,
 }
 
 impl CallMemory {
@@ -268,6 +284,8 @@ impl CallMemory {
             has_deadline: AtomicBool::new(false),
             overdraft: AtomicUsize::new(0),
             claimed: Default::default(),
+            room_bytes: AtomicUsize::new(0),
+            crowding: OnceLock::new(),
         };
         memory.hold(CALL_BYTES);
         Arc::new(memory)
@@ -287,14 +305,19 @@ impl CallMemory {
     /// Counts the call as a long-lived one until it ends.
     ///
     /// # Errors
-    /// `Overloaded` if that would leave too little room for short calls.
+    /// `Overloaded` if that would leave too little room for short calls, or for other connections.
     pub fn claim(&self, kind: LongLived) -> Result<(), Error> {
         let claimed = &self.claimed[kind as usize];
         if claimed.load(Relaxed) {
             return Ok(());
         }
-        if !self.has_room_for(kind) {
-            return Err(self.exhausted());
+        self.check_room_for(kind, Allowance::All)?;
+
+        // Decide this on arrival, because the later calls of a burst would make the earlier ones look like an excess.
+        if kind == LongLived::Waiter
+            && let Err(error) = self.check_room_for(kind, Allowance::NewWaiters)
+        {
+            self.crowding.get_or_init(|| Box::new(error));
         }
 
         if !claimed.swap(true, Relaxed) {
@@ -303,6 +326,21 @@ impl CallMemory {
             }
         }
         Ok(())
+    }
+
+    /// Checks that a waiter was admitted without the reserve. If not, the service must refuse it, unless the call does not make
+    /// a queue longer.
+    ///
+    /// # Errors
+    /// `Overloaded`, with the limit that was reached.
+    pub fn check_new_waiter(&self) -> Result<(), Error> {
+        self.crowding.get().map_or(Ok(()), |error| Err(Error::clone(error)))
+    }
+
+    /// Charges `bytes` to the port's [`Room`] until the call ends.
+    pub fn take_room(&self, bytes: usize) {
+        self.room_bytes.fetch_add(bytes, Relaxed);
+        self.connection.share.memory.room.call_bytes.fetch_add(bytes, Relaxed);
     }
 
     /// Whether this is a short call, on a connection that has more of them than [`BURST_CALLS_MAX`].
@@ -333,24 +371,59 @@ impl CallMemory {
         self.is_received.load(Relaxed)
     }
 
-    fn has_room_for(&self, kind: LongLived) -> bool {
+    fn check_room_for(&self, kind: LongLived, allowance: Allowance) -> Result<(), Error> {
+        let memory = &self.connection.share.memory;
+        let is_waiter = kind == LongLived::Waiter;
+
+        if !self.fits_budget(kind, allowance) {
+            return Err(if is_waiter { self.too_many_waiters() } else { self.exhausted() });
+        }
+
+        // Leases depend on these streams.
+        if kind == LongLived::Requests {
+            return Ok(());
+        }
+
+        if !memory.room.fits_call(memory.connections(), allowance) {
+            return Err(if is_waiter { self.too_many_waiters() } else { self.connection.port_is_full() });
+        }
+        self.connection.check_occupancy(allowance)
+    }
+
+    /// Whether the fixed charge of another long-lived call leaves enough of the budget for short calls.
+    fn fits_budget(&self, kind: LongLived, allowance: Allowance) -> bool {
         let Connection { calls, share, .. } = &*self.connection;
         let limits = CallLimits::within(share.memory.bytes_max);
+        let watches = share.memory.watches.load(Relaxed);
+        let waiters = share.memory.waiters.load(Relaxed);
 
-        // Whatever the others watch, a connection can use half of its own reserve.
-        let fits_port =
-            || share.memory.watches.load(Relaxed) < limits.port_watches || share.fits_reserve(share.held());
+        // Whatever the others do, a connection can use half of its own reserve.
+        let fits_port = |count, limit| {
+            (count < limit && watches + waiters < allowance.of(limits.port_calls))
+                || share.fits_reserve(share.held())
+        };
         match kind {
-            LongLived::Watch => calls.long_lived() < limits.watches && fits_port(),
-            LongLived::Waiter => calls.long_lived() < limits.waiters,
+            LongLived::Watch => {
+                calls.long_lived() < limits.watches && fits_port(watches, limits.port_watches)
+            }
+            LongLived::Waiter => {
+                calls.long_lived() < limits.waiters && fits_port(waiters, allowance.of(limits.port_watches))
+            }
             LongLived::Requests => calls.long_lived() < limits.long_lived,
         }
     }
 
     /// Returns the counters that include a call of this kind.
     fn counts_of(&self, kind: LongLived) -> impl Iterator<Item = &AtomicUsize> {
-        let of_port = (kind == LongLived::Watch).then_some(&self.connection.share.memory.watches);
-        of_port.into_iter().chain([self.connection.calls.of(kind)])
+        let memory = &self.connection.share.memory;
+        let of_port = match kind {
+            LongLived::Watch => Some(&memory.watches),
+            LongLived::Waiter => Some(&memory.waiters),
+            LongLived::Requests => None,
+        };
+        let occupied = (of_port.is_some() && self.connection.is_http1()).then_some(&memory.room.occupied);
+
+        [Some(self.connection.calls.of(kind)), of_port, occupied].into_iter().flatten()
     }
 
     /// Returns the bytes that are charged to the call.
@@ -487,6 +560,12 @@ impl CallMemory {
         self.connection.share.is_greedy()
     }
 
+    fn too_many_waiters(&self) -> Error {
+        let what = "the memory for waiters".to_owned();
+        let limit = self.connection.share.memory.waiters.load(Relaxed) as u64;
+        Error::Overloaded { what, limit, retry_after: RETRY_AFTER }
+    }
+
     /// Returns the error for a call that exceeds the budget.
     pub fn exhausted(&self) -> Error {
         let memory = &self.connection.share.memory;
@@ -499,6 +578,11 @@ impl Drop for CallMemory {
     fn drop(&mut self) {
         self.connection.share.release(*self.held.get_mut());
         self.connection.calls.all.fetch_sub(1, Relaxed);
+
+        let room_bytes = *self.room_bytes.get_mut();
+        if room_bytes > 0 {
+            self.connection.share.memory.room.call_bytes.fetch_sub(room_bytes, Relaxed);
+        }
 
         let overdraft = *self.overdraft.get_mut();
         if overdraft > 0 {

@@ -48,6 +48,11 @@ impl Bounds {
         }
     }
 
+    /// Returns the memory of this many watches, without their events and long keys.
+    pub fn bytes_of(watches: usize) -> usize {
+        watches * WATCH_BYTES
+    }
+
     /// Returns the bytes of events that may be held beyond `event_bytes`, unless a single revision is larger. At this
     /// limit the oldest of these events are discarded, and their watches read them again.
     pub(crate) fn overdraft_bytes(&self) -> usize {

@@ -35,21 +35,23 @@ impl Etcd {
     ) -> Result<Response<CampaignResponse>, EtcdError> {
         let CampaignRequest { name, lease, value } = request;
         let node = self.node(call);
+
+        // The steps are boxed, so that a waiter keeps only the state of the current one.
         let options = call.write_options()?;
-        let mut entry = Entry::enter(node, &name, lease as u64, value.clone(), options).await?;
+        let mut entry = Box::pin(Entry::enter(node, &name, lease as u64, value.clone(), options)).await?;
         let leader =
             LeaderKey { name, key: entry.key.clone(), rev: entry.created as i64, lease: entry.lease as i64 };
 
         // A candidate that campaigns again keeps its place, and gets the new value before it can be elected.
         let has_changed = entry.old_value.as_ref().is_some_and(|old| *old != value);
         if has_changed {
-            let is_queued = entry.set_value(value, call.without_session().write_options()?).await?;
+            let is_queued = Box::pin(entry.set_value(value, call.without_session().write_options()?)).await?;
             if !is_queued {
                 return Err(ELECTION_LOST);
             }
         }
 
-        call.wait_on(self.node.unless_stuck(entry.wait())).await?;
+        call.wait_on(self.node.unless_stuck(Box::pin(entry.wait()))).await?;
 
         let response = CampaignResponse { header: Some(header(&entry.header)), leader: Some(leader) };
         let mut response = Response::new(response);
@@ -171,6 +173,10 @@ impl v3electionpb::election_server::Election for Etcd {
 
     async fn campaign(&self, request: Request<CampaignRequest>) -> Reply<CampaignResponse> {
         let (call, request) = EtcdCall::begin(request)?;
+        let admitted =
+            queue::admit(&self.node(&call), &call.context, &request.name, request.lease as u64).await;
+        admitted.map_err(|error| call.status(error))?;
+
         call.respond(self.run_campaign(request, &call).await.map_err(EtcdError::unknown))
     }
 

@@ -11,7 +11,7 @@ use super::{
     convert,
     error::EtcdError,
     header,
-    queue::Entry,
+    queue::{self, Entry},
     v3lockpb::{self, LockRequest, LockResponse, UnlockRequest, UnlockResponse},
 };
 
@@ -24,10 +24,11 @@ impl Etcd {
     ) -> Result<Response<LockResponse>, EtcdError> {
         let LockRequest { name, lease } = request;
         let node = self.node(call);
-        let options = call.write_options()?;
-        let mut entry = Entry::enter(node, &name, lease as u64, "".into(), options).await?;
 
-        let granted = call.wait_on(self.node.unless_stuck(entry.wait())).await?;
+        // The steps are boxed, so that a waiter keeps only the state of the current one.
+        let options = call.write_options()?;
+        let mut entry = Box::pin(Entry::enter(node, &name, lease as u64, "".into(), options)).await?;
+        let granted = call.wait_on(self.node.unless_stuck(Box::pin(entry.wait()))).await?;
 
         let response = LockResponse { header: Some(header(&granted)), key: entry.key.clone() };
         let mut response = Response::new(response);
@@ -47,6 +48,10 @@ impl Etcd {
 impl v3lockpb::lock_server::Lock for Etcd {
     async fn lock(&self, request: Request<LockRequest>) -> Reply<LockResponse> {
         let (call, request) = EtcdCall::begin(request)?;
+        let admitted =
+            queue::admit(&self.node(&call), &call.context, &request.name, request.lease as u64).await;
+        admitted.map_err(|error| call.status(error))?;
+
         call.respond(self.acquire(request, &call).await.map_err(EtcdError::unknown))
     }
 

@@ -22,6 +22,8 @@ use quorate_types::{
 };
 use tokio::{runtime::Handle, time::sleep};
 
+use crate::{context::RpcContext, slots};
+
 /// The TTL of the lease granted to a client that has no lease of its own.
 const LEASE_TTL: Duration = Duration::from_secs(60);
 
@@ -35,6 +37,16 @@ const DELETE_ATTEMPTS: u32 = 100;
 /// Returns the range of a queue's keys.
 pub fn keys(name: &[u8]) -> KeyRange {
     KeyRange::prefix([name, b"/"].concat())
+}
+
+/// Returns the key of a lease's entry in a queue.
+fn key(name: &[u8], lease: LeaseId) -> Bytes {
+    [name, format!("/{lease:x}").as_bytes()].concat().into()
+}
+
+/// Fails if the member has no room for another call that waits in the queue `name`.
+pub async fn admit(node: &Node, call: &RpcContext, name: &[u8], lease: LeaseId) -> Result<(), Error> {
+    slots::admit_waiter(node, call, &key(name, lease), keys(name)).await
 }
 
 /// Reads the oldest entry of a queue, which holds the lock.
@@ -100,7 +112,7 @@ impl Entry {
         }
 
         // The claim is registered before the write, so that it is withdrawn even if the write's outcome stays unknown.
-        let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
+        let key = key(name, lease);
         let txn = joining(name, Put { key: key.clone(), value, lease, prev_kv: false });
         let mut claim = node.claim_entry(key.clone(), OnFailure::Leaves, None, &mut options).await?;
         let answer = match &mut claim {

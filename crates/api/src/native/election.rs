@@ -52,7 +52,8 @@ impl v1::election_server::Election for Handlers {
         });
         let node = self.node(&call);
         call.respond(call.options().map(|options| {
-            let observed = async move { election::observe(&node, &name, after_revision, options).await };
+            let observed =
+                async move { election::observe_for_client(&node, &name, after_revision, options).await };
             let leaders = observed.try_flatten_stream().map(|leader| leader.map(Into::into));
             call.clone().items("a leader change", stream::select(leaders, out_of_touch))
         }))

@@ -14,7 +14,7 @@ use quorate_types::{Acquire, CallOptions, Error, Guard, LockKey, LockProgress};
 use tokio::time::{Instant, timeout};
 use tonic::Request;
 
-use crate::{Handlers, Messages, Reply, context::RpcContext};
+use crate::{Handlers, Messages, Reply, context::RpcContext, large::encode, slots};
 
 /// How often a waiting client hears its position.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -54,13 +54,17 @@ fn with_repeats(
 impl Handlers {
     /// Joins a lock's queue, and streams the client's position until the lock is granted or the client's
     /// deadline passes. `on_failure` applies if the stream ends earlier.
-    fn queue(
+    async fn queue(
         &self,
         request: v1::LockAcquireRequest,
         on_failure: OnFailure,
         call: &RpcContext,
     ) -> Result<Messages<v1::LockAcquireResponse>, Error> {
-        let (acquire, mut options) = (request.try_into()?, call.options()?);
+        let acquire: Acquire = request.try_into()?;
+        let entry = LockKey::requested_by(&acquire);
+        slots::admit_waiter(&self.node(call), call, &entry, LockKey::queue(&acquire.name)).await?;
+
+        let mut options = call.options()?;
         let (node, now) = (self.node(call).without_failover(), self.node(call));
         let deadline = call.own_deadline();
         let queue = async move {
@@ -82,7 +86,7 @@ impl v1::lock_server::Lock for Handlers {
         // Only the HTTP API, which calls from inside this process, can choose.
         let on_failure = request.extensions().get().copied().unwrap_or(OnFailure::KeepsPlace);
         let (call, request) = RpcContext::split(request)?;
-        call.respond(self.queue(request, on_failure, &call))
+        call.respond(self.queue(request, on_failure, &call).await)
     }
 
     async fn try_acquire(
@@ -115,6 +119,7 @@ impl v1::lock_server::Lock for Handlers {
     async fn inspect(&self, request: Request<v1::LockInspectRequest>) -> Reply<v1::LockInspectResponse> {
         let (call, request) = RpcContext::split(request)?;
         let inspect = async { lock::inspect(&self.node(&call), &request.name, call.options()?).await };
-        call.respond(inspect.await)
+        let response = call.respond(inspect.await)?;
+        encode::unary(&self.node, &call, response).await
     }
 }

@@ -109,8 +109,10 @@ struct QueueObject {
 }
 
 pub async fn inspect(rpc: &Rpc, name: Bytes, _: Nothing) -> Reply {
-    let v1::LockInspectResponse { header, entries, more } =
-        rpc.lock().inspect(v1::LockInspectRequest { name }).await?.into_inner();
+    rpc.reply_from("/quorate.v1.Lock/Inspect", v1::LockInspectRequest { name }, as_queue).await
+}
+
+fn as_queue(v1::LockInspectResponse { header, entries, more }: v1::LockInspectResponse) -> Reply {
     let entries = entries.into_iter().map(entry_object).collect::<Result<_, _>>()?;
     reply::ok(&AnswerObject::new(convert::answer::header(header)?, QueueObject { entries, more }))
 }
@@ -128,8 +130,10 @@ fn entry_object(entry: v1::lock_inspect_response::Entry) -> Result<LockEntryObje
 }
 
 pub async fn leader(rpc: &Rpc, name: Bytes, _: Nothing) -> Reply {
-    let v1::LeaderResponse { header, leader } =
-        rpc.election().leader(v1::LeaderRequest { name }).await?.into_inner();
+    rpc.reply_from("/quorate.v1.Election/Leader", v1::LeaderRequest { name }, as_leader).await
+}
+
+fn as_leader(v1::LeaderResponse { header, leader }: v1::LeaderResponse) -> Reply {
     let leader = leader.map(KeyValue::from).map(PairObject::from);
     reply::ok(&AnswerObject::new(convert::answer::header(header)?, json!({ "leader": leader })))
 }
