@@ -21,20 +21,24 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::env::blocking;
 
+/// The number of producers that create their inputs between two polls of the runtime's sockets. Each can take a
+/// millisecond, however fast the jobs are.
+const PRODUCERS_MAX: usize = 4;
+
 /// A queue of jobs, which start in the order of their arrival. Its callers bound its length.
 #[derive(Debug)]
 pub struct WorkQueue {
     /// One permit for each job that may run.
     threads: Arc<Semaphore>,
-    /// Held by the first producer that waits for room. The others wait here, so that jobs overtake them.
-    first_producer: Arc<Semaphore>,
+    /// One permit for each of [`PRODUCERS_MAX`]. The other producers wait here, so that jobs overtake them.
+    producers: Arc<Semaphore>,
 }
 
 impl WorkQueue {
     /// Creates a queue that runs up to `threads` jobs at once.
     pub fn new(threads: usize) -> Arc<WorkQueue> {
         let threads = Arc::new(Semaphore::new(threads));
-        Arc::new(WorkQueue { threads, first_producer: Arc::new(Semaphore::new(1)) })
+        Arc::new(WorkQueue { threads, producers: Arc::new(Semaphore::new(PRODUCERS_MAX)) })
     }
 
     /// Queues a job, whether or not the returned future is polled. Dropping the future cancels the job, unless it has begun.
@@ -55,27 +59,35 @@ impl WorkQueue {
         AbortOnDropHandle::new(waiting).map(|joined| joined.map_err(stopped).flatten()).boxed()
     }
 
-    /// Waits until a job could start, one caller at a time. The caller should then queue its job without waiting again.
+    /// Waits until a job could start. The caller should then create its input and queue its job, without waiting again.
     pub fn room(&self) -> impl Future<Output = ()> + Send + use<> {
-        if self.threads.available_permits() > 0 && self.first_producer.available_permits() > 0 {
+        let (threads, producers) = (self.threads.clone(), self.producers.clone());
+        if threads.available_permits() > 0
+            && let Ok(turn) = producers.clone().try_acquire_owned()
+        {
+            tokio::spawn(end_turn(Some(turn)));
             return Either::Left(ready(()));
         }
 
-        let (threads, first_producer) = (self.threads.clone(), self.first_producer.clone());
         let (has_room, room) = oneshot::channel();
         tokio::spawn(async move {
-            let _first = first_producer.acquire().await;
+            let turn = producers.acquire_owned().await.ok();
             if has_room.is_closed() {
                 return;
             }
-            drop(threads.acquire().await);
 
-            // Let the producer queue its job, and the runtime poll its sockets, before the next producer's turn.
+            drop(threads.acquire().await);
             let _ = has_room.send(());
-            yield_now().await;
+            end_turn(turn).await;
         });
         Either::Right(room.map(drop))
     }
+}
+
+/// Ends a producer's turn once the producer has run, and the runtime has polled its sockets.
+async fn end_turn(turn: Option<OwnedSemaphorePermit>) {
+    yield_now().await;
+    drop(turn);
 }
 
 fn start<T: Send + 'static>(
@@ -130,7 +142,16 @@ mod tests {
         drop(occupied);
 
         let most = producers.await.unwrap().into_iter().max().unwrap();
-        assert!(most <= 8, "{most} inputs at once");
+        assert!(most <= 4 * PRODUCERS_MAX, "{most} inputs at once");
+    }
+
+    #[tokio::test]
+    async fn producers_let_other_tasks_run_even_if_the_queue_is_idle() {
+        let queue = WorkQueue::new(2);
+        let at_once = (0..100).filter_map(|_| queue.room().now_or_never()).count();
+        assert_eq!(at_once, PRODUCERS_MAX);
+
+        queue.room().await;
     }
 
     #[tokio::test]
