@@ -10,12 +10,21 @@ func serverOf(t *testing.T, client *Client, route Route) uint64 {
 	return must(client.Get(within(t, patience), "flag", WithLevel(Eventual), WithRoute(route))).Evidence.MemberID
 }
 
-// staysAt checks the member that serves the reads, for longer than two checks of the members take.
-func staysAt(t *testing.T, client *Client, id uint64) {
-	t.Helper()
-	for began := time.Now(); time.Since(began) < 5*contactCheckInterval/2; time.Sleep(50 * time.Millisecond) {
-		equal(t, serverOf(t, client, RouteAny), id)
+// keepChecking repeats check for as long as two of the client's own checks of the members take.
+func keepChecking(check func()) {
+	for began := time.Now(); time.Since(began) < 2*contactCheckInterval; time.Sleep(100 * time.Millisecond) {
+		check()
 	}
+}
+
+// avoided returns the endpoints that weak reads avoid. A single read proves less, because a slow one is hedged.
+func avoided(client *Client) (endpoints []string) {
+	for _, m := range client.members.all() {
+		if m.isCutOff.Load() {
+			endpoints = append(endpoints, m.endpoint)
+		}
+	}
+	return endpoints
 }
 
 func TestLongWeakReadsLeaveAMemberWithoutALeaderAndReturn(t *testing.T) {
@@ -25,23 +34,23 @@ func TestLongWeakReadsLeaveAMemberWithoutALeaderAndReturn(t *testing.T) {
 	first := serverOf(t, client, RouteAny)
 
 	run(t, cluster, "cluster", "isolate", strconv.FormatUint(first, 10))
-	eventually(t, "the reads move", func() bool { return serverOf(t, client, RouteAny) != first })
-	for range 50 {
+	eventually(t, "the reads move", func() bool { return serverOf(t, client, RouteAny) != first && avoided(client) != nil })
+	keepChecking(func() {
 		equal(t, serverOf(t, client, RouteAny) != first, true)
 		equal(t, serverOf(t, client, RouteMember(first)), first)
-		time.Sleep(100 * time.Millisecond)
-	}
+	})
 
 	run(t, cluster, "cluster", "heal")
-	isCutOff := func() bool { return client.members.all()[first-1].isCutOff.Load() }
-	eventually(t, "the member counts as healthy", func() bool { return serverOf(t, client, RouteAny) != 0 && !isCutOff() })
+	eventually(t, "the reads may use the member again", func() bool {
+		serverOf(t, client, RouteAny)
+		return avoided(client) == nil
+	})
 }
 
-func TestLongWeakReadsStayWhereTheyAreWithoutAQuorum(t *testing.T) {
+func TestLongWeakReadsAvoidNoMemberWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	cluster := startCluster(t)
 	client := connect(t, cluster.Endpoints...)
-	first := serverOf(t, client, RouteAny)
 
 	// The members notice the loss at different times, so the reads begin only once all have.
 	run(t, cluster, "cluster", "isolate", "1")
@@ -55,7 +64,12 @@ func TestLongWeakReadsStayWhereTheyAreWithoutAQuorum(t *testing.T) {
 		}
 		return len(lists) == 3
 	})
-	staysAt(t, client, first)
+
+	keepChecking(func() {
+		serverOf(t, client, RouteAny)
+		equal(t, avoided(client), nil)
+	})
+	equal(t, client.contactCheckedAt.Load() != 0, true)
 }
 
 func TestLongWeakReadsReconnectToABalancer(t *testing.T) {

@@ -13,7 +13,7 @@ use std::{
 
 use futures::future::{BoxFuture, join_all};
 use quorate::{
-    CallOptions, Client, ClientBuilder, Config, Error, KeyRange, KvApi, LogStoreKind, MemberAddr,
+    CallOptions, Client, ClientBuilder, Config, Error, KeyRange, KvApi, Limits, LogStoreKind, MemberAddr,
     MemberChange, Node, NodeId, Op, Server,
     node::{Disks, FreeSpace, Stores},
 };
@@ -42,6 +42,7 @@ pub struct Cluster {
     pub subject: NodeId,
     env: Env,
     log_store: LogStoreKind,
+    limits: Limits,
     links: Arc<Links>,
     disk: Arc<Disk>,
     configs: BTreeMap<NodeId, Config>,
@@ -50,11 +51,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub async fn start(env: &Env, log_store: LogStoreKind) -> Cluster {
+    pub async fn start(env: &Env, log_store: LogStoreKind, limits: Limits) -> Cluster {
         let mut cluster = Cluster {
             subject: 2,
             env: env.clone(),
             log_store,
+            limits,
             links: Arc::default(),
             disk: Arc::default(),
             configs: BTreeMap::new(),
@@ -79,6 +81,7 @@ impl Cluster {
         Config {
             data_dir: self.dir.path().join(id.to_string()),
             log_store: self.log_store,
+            limits: self.limits.clone(),
             default_timeout: TIMEOUT,
             heartbeat: Duration::from_millis(100),
             election_timeout_min: Duration::from_millis(400),
@@ -182,7 +185,7 @@ impl Cluster {
 
     /// Begins more writes at the subject than it admits. Without a quorum, they hold their permits for `time`.
     pub async fn use_up_write_permits(&self, time: Duration) {
-        for _ in 0..=self.configs[&self.subject].limits.inflight_writes_max {
+        for _ in 0..=self.limits.inflight_writes_max {
             let node = self.node(self.subject).clone();
             tokio::spawn(async move { node.put("crowd", "").timeout(time).await });
         }

@@ -10,7 +10,7 @@ mod rows;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
-use quorate::{AuthApi, AuthChange, Client, Error, LogStoreKind, Node};
+use quorate::{AuthApi, AuthChange, Client, Error, Limits, LogStoreKind, Node};
 use quorate_common::env::Env;
 use quorate_types::ErrorClass;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -30,6 +30,9 @@ const NOTICED: Duration = Duration::from_secs(2);
 
 /// An outage that ends in time. It is longer than one search for a leader.
 const SHORT_OUTAGE: Duration = Duration::from_secs(4);
+
+/// Enough write permits for all rows, but so few that a crowd costs little CPU time.
+const FEW_PERMITS: usize = 100;
 
 /// The longest delay that counts as "at once".
 const AT_ONCE: Duration = Duration::from_millis(200);
@@ -120,7 +123,11 @@ struct Timeline {
 async fn column<S: Handle>(env: &Env, state: State, timing: Timing) -> Vec<String> {
     // A real disk takes time on the test's clock, so only a restart has its logs there.
     let log_store = if state == State::Restarted { LogStoreKind::Wal } else { LogStoreKind::Memory };
-    let mut cluster = Cluster::start(env, log_store).await;
+    let mut limits = Limits::default();
+    if state == State::CrowdedOutage {
+        limits.inflight_writes_max = FEW_PERMITS;
+    }
+    let mut cluster = Cluster::start(env, log_store, limits).await;
     let other = cluster.other().clone();
     let taken = other.lock(TAKEN).ttl(LONG).await.unwrap();
     other.change_auth(AuthChange::AddRole { role: KNOWN.into() }, options()).await.unwrap();
