@@ -58,7 +58,9 @@ type Error struct {
 	remedy     remedy
 	retryAfter time.Duration
 	limit      string // the name of the limit that was reached
+	limitKind  limitKind
 	want, have uint64 // their meaning depends on the reason, as in ErrorDetail
+	mayBeProxy bool   // whether a proxy may have responded with 404
 }
 
 func (e *Error) Error() string {
@@ -100,15 +102,13 @@ func (e *Error) isUnableToServe() bool {
 // isSessionFull reports whether the cluster had no room to store a write's response. Repeating the request cannot be
 // relied on to help, because the responses that fill the room may be those of the client's later writes.
 func (e *Error) isSessionFull() bool {
-	return strings.Contains(e.limit, "unacknowledged responses")
+	return e.limitKind == limitSession
 }
 
-// isQuota reports whether e is about the number of leases, sessions or watches, or about their memory. Unlike load,
+// isQuota reports whether e is about the room for something that lasts, such as leases or watches. Unlike load,
 // those do not pass by themselves, and the client's own calls may be what uses them up.
 func (e *Error) isQuota() bool {
-	names := func(what string) bool { return strings.Contains(e.limit, what) }
-	isCounted := names("leases_max") || names("sessions_max") || names("memory for sessions") || names("watch")
-	return e.Reason == ReasonOverloaded && isCounted
+	return e.Reason == ReasonOverloaded && (e.limitKind == limitMember || e.limitKind == limitCluster)
 }
 
 // A remedy says what may help after an attempt has failed.
@@ -133,6 +133,7 @@ func fromDetail(detail *pb.ErrorDetail, message string) *Error {
 		RequestID:    detail.GetRequestId(),
 		retryAfter:   milliseconds(detail.GetRetryAfterMs()),
 		limit:        detail.GetLimit().GetName(),
+		limitKind:    limitKindIn(detail),
 		want:         detail.GetWant(),
 		have:         detail.GetHave(),
 	}
@@ -181,11 +182,24 @@ func fromStatus(err error, endpoint string, wasSent bool) *Error {
 	switch s.Code() {
 	case codes.Unimplemented, codes.Unauthenticated, codes.PermissionDenied, codes.NotFound, codes.InvalidArgument:
 		message = fmt.Sprintf("%s does not serve Quorate's client API: %s: %s", endpoint, s.Code(), s.Message())
-		return &Error{Reason: ReasonProtocol, Message: message, remedy: skipMember}
+
+		// gRPC turns HTTP's 404 into Unimplemented with an explanation. A member that lacks a method gives none.
+		mayBeProxy := s.Code() == codes.Unimplemented && s.Message() != ""
+		return &Error{Reason: ReasonProtocol, Message: message, remedy: skipMember, mayBeProxy: mayBeProxy}
 	case codes.ResourceExhausted:
 		return &Error{Reason: ReasonTooLarge, Message: message, MaybeApplied: wasSent}
 	}
 	return &Error{Reason: ReasonConnection, Message: message, MaybeApplied: wasSent, remedy: retry}
+}
+
+// failureOf converts the error of an attempt, like fromStatus. Some proxies respond with 404 while they have no backend.
+// That is an outage if a member has served this client before, and otherwise more likely a wrong address.
+func (c *Client) failureOf(err error, endpoint string, wasSent bool) *Error {
+	e := fromStatus(err, endpoint, wasSent)
+	if wasServed := c.revision.Load() > 0; e.mayBeProxy && wasServed {
+		return &Error{Reason: ReasonConnection, Message: e.Message + " (a proxy may have no backend)", remedy: retry}
+	}
+	return e
 }
 
 // interrupted returns the error of a call whose context has ended. last is the failure that it was retrying, or nil.

@@ -31,6 +31,7 @@ var kindsByName = map[string]limitKind{
 	"the number of passwords that wait to be hashed": limitLoad,
 
 	"limits.connections_max":         limitMember,
+	"the memory for waiters":         limitMember,
 	"limits.watches_max":             limitMember,
 	"the memory for watches":         limitMember,
 	"the memory for long watch keys": limitMember,

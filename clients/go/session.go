@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"quorate.invalid/quorate/internal/pb"
 )
 
@@ -18,18 +20,25 @@ const (
 	// sessionWindow limits the writes that have started since the oldest unfinished one, so that their responses
 	// fit into the 1,024 that the cluster stores for a session. Further writes wait.
 	sessionWindow = 1024/numbersPerWrite - 1
+
+	// An idle session acknowledges a response above this size. The cluster keeps room for one smaller response in each session.
+	smallResponseBytesMax = 2 << 10
 )
 
 // A session numbers the client's writes, so that the cluster recognizes a retry, and does not apply it again.
 type session struct {
-	id       uint64
-	slots    chan struct{} // one for each write in the window
-	advanced signal        // fires when oldest grows
+	id          uint64
+	slots       chan struct{} // one for each write in the window
+	advanced    signal        // fires when oldest grows
+	storedLarge chan struct{} // notified when a write gets a large response
 
-	mutex    sync.Mutex
-	next     uint64          // the number of the next write
-	oldest   uint64          // all writes below this number have finished
-	finished map[uint64]bool // the finished writes above oldest
+	mutex        sync.Mutex
+	next         uint64          // the number of the next write
+	oldest       uint64          // all writes below this number have finished
+	finished     map[uint64]bool // the finished writes above oldest
+	acknowledged uint64          // the cluster has freed the responses below this number
+	newestLarge  uint64          // the newest write that got a large response, or 0
+	isClosed     bool            // whether the session gives out no more numbers
 }
 
 // write makes a call that is applied at most once. send gets the sequence number for each attempt. size is the length
@@ -59,7 +68,13 @@ func (c *Client) write[T response](
 			return none, interrupted(ctx, c.recentFailure())
 		}
 
-		value, err := c.writeIn(ctx, s, send)
+		number, isOpen := s.begin()
+		if !isOpen {
+			c.session.discard(s)
+			continue
+		}
+
+		value, err := c.writeIn(ctx, s, number, send)
 		e, _ := err.(*Error)
 		if e != nil && e.Reason == ReasonSessionExpired {
 			c.session.discard(s)
@@ -86,11 +101,10 @@ func (c *Client) write[T response](
 	}
 }
 
-// writeIn makes a write under the next number of s. The caller has taken a slot for it.
+// writeIn makes a write under a number that s has given out, and finishes that number.
 func (c *Client) writeIn[T response](
-	ctx context.Context, s *session, send func(context.Context, *member, *pb.SessionSeq) (T, error),
+	ctx context.Context, s *session, number uint64, send func(context.Context, *member, *pb.SessionSeq) (T, error),
 ) (T, error) {
-	number := s.begin()
 	defer s.finish(number)
 
 	for p := (plan{isWrite: true}); ; p.maybeApplied = true {
@@ -100,6 +114,9 @@ func (c *Client) writeIn[T response](
 		value, err := c.call(ctx, p, func(ctx context.Context, m *member) (T, error) {
 			return send(ctx, m, s.seq(number))
 		})
+		if message, ok := any(value).(proto.Message); ok && err == nil {
+			s.recordResponse(number, oldest, proto.Size(message))
+		}
 
 		// Only a retry under the same number can settle an unknown outcome, and it may fit once older writes have
 		// finished. The oldest write cannot wait, because only its own end frees any response.
@@ -116,13 +133,19 @@ func (c *Client) writeIn[T response](
 	}
 }
 
-func (s *session) begin() uint64 {
+// begin gives out a number to a caller that has taken a slot. If the session is closed, it frees the slot instead.
+func (s *session) begin() (_ uint64, isOpen bool) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 
+	if s.isClosed {
+		<-s.slots
+		return 0, false
+	}
+
 	number := s.next
 	s.next += numbersPerWrite
-	return number
+	return number, true
 }
 
 // seq also acknowledges the finished writes. The cluster then frees their responses, and rejects late copies of them.
@@ -131,6 +154,18 @@ func (s *session) seq(number uint64) *pb.SessionSeq {
 	defer s.mutex.Unlock()
 
 	return &pb.SessionSeq{SessionId: s.id, Seq: number, AckBelow: s.oldest}
+}
+
+// recordResponse notes that the cluster has applied a write, and has freed the responses below acknowledged.
+func (s *session) recordResponse(number, acknowledged uint64, size int) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+
+	s.acknowledged = max(s.acknowledged, acknowledged)
+	if size > smallResponseBytesMax {
+		s.newestLarge = max(s.newestLarge, number)
+		notify(s.storedLarge)
+	}
 }
 
 func (s *session) finish(number uint64) {
@@ -165,41 +200,15 @@ func (c *Client) openSession() (*session, error) {
 	}
 
 	s := &session{
-		id:       opened.GetSessionId(),
-		slots:    make(chan struct{}, sessionWindow),
-		next:     1,
-		oldest:   1,
-		finished: map[uint64]bool{},
+		id:          opened.GetSessionId(),
+		slots:       make(chan struct{}, sessionWindow),
+		storedLarge: make(chan struct{}, 1),
+		next:        1,
+		oldest:      1,
+		finished:    map[uint64]bool{},
 	}
 	l := c.keepLease(context.Background(), s.id, sessionTTL, sent, ErrLeaseLost)
-	c.spawn(func() { c.dropWhenIdle(s, l) })
+	c.spawn(func() { c.closeWhenIdle(s, l, sessionTTL/3) })
+	c.spawn(func() { c.acknowledgeWhenIdle(l.ctx, s) })
 	return s, nil
-}
-
-// dropWhenIdle lets a session expire once it is no longer used, because a cluster allows only so many.
-func (c *Client) dropWhenIdle(s *session, l *lease) {
-	defer l.end(nil)
-	defer c.session.discard(s)
-
-	var nextBefore uint64
-	for sleep(l.ctx, sessionTTL/3) {
-		oldest, next := s.oldestAndNext()
-		if isIdle := oldest == next && next == nextBefore; isIdle {
-			return
-		}
-		nextBefore = next
-	}
-}
-
-// closeSession frees the session's memory in the cluster. If that fails, the session expires.
-func (c *Client) closeSession() {
-	s := c.session.peek()
-	if s == nil {
-		return
-	}
-
-	request := &pb.SessionCloseRequest{SessionId: s.id}
-	_, _ = c.call(context.Background(), plan{}, func(ctx context.Context, m *member) (*pb.SessionCloseResponse, error) {
-		return pb.NewSessionClient(m).Close(ctx, request)
-	})
 }

@@ -124,7 +124,7 @@ use self::{
     },
     rpc::renewals::Renewals,
     turns::Turns,
-    watch::SharedStream,
+    watch::WatchStreams,
 };
 
 /// The number of retries at full speed, unless the client sets a budget.
@@ -165,10 +165,7 @@ struct Inner {
     renewals: Renewals,
     update_turns: Turns,
     abandoned: Abandoned,
-    /// The stream that all watches share. Locked while a stream is being opened, so that concurrent watches open only
-    /// one.
-    #[expect(clippy::disallowed_types, reason = "a watch subscribes in a task")]
-    watch_stream: tokio::sync::Mutex<SharedStream>,
+    watch_streams: WatchStreams,
     /// Counts the `KvApi` calls in flight: each holds a clone.
     kv_calls: Arc<()>,
     view: Mutex<ClusterView>,
@@ -379,7 +376,7 @@ impl ClientBuilder {
             renewals: Renewals::default(),
             update_turns: Turns::default(),
             abandoned: Abandoned::default(),
-            watch_stream: Default::default(),
+            watch_streams: WatchStreams::default(),
             kv_calls: Arc::default(),
             has_several_endpoints: addresses.len() > 1 || !names.is_empty(),
             srv_names: names.into_iter().map(|name| (name, Mutex::default())).collect(),

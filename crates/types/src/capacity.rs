@@ -68,6 +68,8 @@ capacities! {
 
     /// The connections of a port.
     Connections: Member = "limits.connections_max",
+    /// The memory for the calls that wait at a member for a lock or an election.
+    WaiterBytes: Member = "the memory for waiters",
     /// The watches of a member, as configured.
     Watches: Member = "limits.watches_max",
     /// The watches that fit into a member's memory.

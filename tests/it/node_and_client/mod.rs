@@ -4,6 +4,7 @@
 mod failover;
 pub mod member;
 mod starvation;
+mod stored_responses;
 
 #[path = "."]
 mod node {

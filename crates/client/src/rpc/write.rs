@@ -57,7 +57,7 @@ impl WriteMessage for v1::LeasedTxnRequest {
 impl Client {
     /// Sends a write. The write takes a sequence number from the client's session, unless the caller provides
     /// one or sessions are disabled.
-    pub(super) async fn write<M: WriteMessage, A: Send + 'static, S, F, T>(
+    pub(super) async fn write<M: WriteMessage, A: Message + 'static, S, F, T>(
         &self,
         options: CallOptions,
         message: &M,
@@ -104,6 +104,10 @@ impl Client {
 
                     refusals += 1;
                     sleep(pause).await;
+                }
+                (Ok(answered), Some(number)) => {
+                    number.record_response(answered.message.encoded_len());
+                    break answered;
                 }
                 (answered, _) => break answered?,
             }

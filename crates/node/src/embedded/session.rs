@@ -4,7 +4,7 @@
 //! it numbers the writes in a session, which lets the state machine recognize a repetition.
 
 use futures::{FutureExt, future::BoxFuture};
-use quorate_client::session::{SequenceNumber, SessionOwner, TTL};
+use quorate_client::session::{self, SequenceNumber, SessionOwner, TTL};
 use quorate_raft::types::Proposal;
 use quorate_store::state::{Applied, Command, GrantLease, Operation, Outcome, Part, Parts, Rejection};
 use quorate_types::{CallOptions, Error, ErrorClass, Grant, LeaseId, WriteAnswer};
@@ -54,7 +54,8 @@ impl Embedded {
                 Ok(Outcome::Refused(Rejection::SessionExpired(_))) => true,
                 // The sessions, or a full disk, may have no room for the response.
                 Ok(Outcome::Refused(Rejection::TooMany { .. })) | Err(Error::NoSpace { .. }) => false,
-                _ => return applied,
+                Err(error) if session::is_full(error) => false,
+                _ => return applied.inspect(|applied| number.record_response(applied.encode().len())),
             };
 
             command = Command { session: None, ..Command::clone(proposal.command()) };
@@ -80,10 +81,18 @@ impl Embedded {
     }
 
     async fn repeat(&self, proposal: &Proposal, kind: Kind, call: &Call) -> Result<Applied, Error> {
-        let propose = || self.node.inner.writes.propose_encoded(proposal, call);
+        // Repeating a proposal cannot make room in its session, because each attempt acknowledges the same responses.
+        let propose = || {
+            self.node.inner.writes.propose_encoded(proposal, call).map(|proposed| match proposed {
+                Err(error) if kind == Kind::RepeatableWrite && session::is_full(&error) => Ok(Err(error)),
+                proposed => proposed.map(Ok),
+            })
+        };
         match self.retry(kind, call, propose).await? {
-            Attempted { output, unknown: Some(error) } if is_unrecorded(&output) => Err(error),
-            Attempted { output, .. } => Ok(output),
+            Attempted { output, unknown: Some(error) } if output.as_ref().ok().is_none_or(is_unrecorded) => {
+                Err(error)
+            }
+            Attempted { output, .. } => output,
         }
     }
 }

@@ -15,7 +15,7 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_common::pb::convert::RequestKind;
-use quorate_types::{Error, ErrorClass, mutant::Mutant};
+use quorate_types::{Capacity, Error, ErrorClass, LimitKind, mutant::Mutant};
 
 /// The first pause. It doubles with each retry.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -76,6 +76,15 @@ pub(crate) fn decide(kind: Kind, error: &Error) -> Retry {
         Error::Overloaded { retry_after, .. } => Retry::After(*retry_after),
         _ => Retry::OtherMember,
     }
+}
+
+/// Whether the cluster has refused a write because the stored responses leave no room for its own. They may be those of
+/// later writes, which are kept until this one has finished. A retry with the same number would then never succeed.
+pub fn is_session_full(error: &Error) -> bool {
+    if Mutant::StalledTransactions.is_on() && Capacity::of(error) == Some(Capacity::ResponseMemory) {
+        return false;
+    }
+    error.limit_kind() == Some(LimitKind::Session)
 }
 
 fn is_repeatable(kind: Kind, error: &Error) -> bool {

@@ -5,6 +5,8 @@
 //! during a write, the cluster no longer knows whether earlier attempts were applied, and the outcome of that
 //! write is unknown. If no attempt could have been applied, the write is retried in a new session.
 
+mod upkeep;
+
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
@@ -13,15 +15,15 @@ use quorate_common::pb::convert::lease;
 use quorate_types::{CallOptions, Error, LeaseId, Route, SESSION_RESPONSES_MAX, SessionSeq};
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
-use tracing::debug;
 
 use super::retry::Kind;
+pub use super::retry::is_session_full as is_full;
 use crate::{
     Client,
-    api::LeaseApi,
+    api::{KvApi, LeaseApi},
     connection::pipeline::Transport,
     pb::v1::{self, session_client::SessionClient},
 };
@@ -29,22 +31,15 @@ use crate::{
 /// The time to live of the session. It is much longer than an election or the deadline of a write.
 pub const TTL: Duration = Duration::from_secs(60);
 
-/// The session is closed after this many consecutive keep-alives without a write. This frees memory in the
-/// cluster, which stores each session's latest responses.
-const IDLE_KEEP_ALIVES_MAX: u32 = 3;
-
 /// The maximum distance between the oldest and the newest sequence number in flight. It keeps the session
 /// within the cluster's limit on stored responses.
 const WINDOW: u64 = SESSION_RESPONSES_MAX as u64 - 1;
 
-/// Whether the cluster has refused a write because the stored responses leave no room for its own. They may be those of
-/// later writes, which are kept until this one has finished. A retry with the same number would then never succeed.
-pub(crate) fn is_full(error: &Error) -> bool {
-    matches!(error, Error::Overloaded { what, .. } if what.contains("unacknowledged responses"))
-}
+/// An idle session acknowledges a response above this size. The cluster keeps room for one smaller response in each session.
+const SMALL_RESPONSE_BYTES_MAX: usize = 2 << 10;
 
 /// A client, or an embedded member.
-pub trait SessionOwner: LeaseApi + Sized + Send + Sync + 'static {
+pub trait SessionOwner: KvApi + LeaseApi + Sized + Send + Sync + 'static {
     /// Opens a session that lives for [`TTL`].
     fn open_session(&self, deadline: Instant) -> BoxFuture<'_, Result<LeaseId, Error>>;
 
@@ -76,13 +71,20 @@ struct Session {
     state: Mutex<State>,
     /// Notified when a write finishes and drops its [`SequenceNumber`].
     closed: Notify,
+    /// Notified when a write gets a large response.
+    stored_large: Notify,
 }
 
+#[derive(Default)]
 struct State {
     /// The last sequence number issued.
     last: u64,
     /// The sequence numbers of the writes in flight.
     open: BTreeSet<u64>,
+    /// The cluster has freed the responses below this number.
+    acknowledged_below: u64,
+    /// The number of the newest write that got a large response.
+    newest_large: Option<u64>,
     /// Whether a write has used the session since the last keep-alive.
     used: bool,
     ended: bool,
@@ -94,16 +96,28 @@ struct State {
 pub struct SequenceNumber {
     session: Arc<Session>,
     seq: u64,
+    /// Every attempt of this write acknowledges at least the numbers below this one.
+    ack_below: u64,
 }
 
 impl Session {
     fn new(id: LeaseId) -> Arc<Session> {
-        let state = State { last: 0, open: BTreeSet::new(), used: true, ended: false };
-        Arc::new(Session { id, state: Mutex::new(state), closed: Notify::new() })
+        let state = State { used: true, ..State::default() };
+        Arc::new(Session { id, state: Mutex::new(state), closed: Notify::new(), stored_large: Notify::new() })
     }
 
     fn is_usable(&self) -> bool {
         !self.state.lock().ended
+    }
+
+    fn acknowledged_below(&self) -> u64 {
+        self.state.lock().acknowledged_below
+    }
+
+    /// Whether the cluster still stores a large response that a write could acknowledge.
+    fn holds_large_response(&self) -> bool {
+        let state = self.state.lock();
+        !state.ended && state.newest_large.is_some_and(|seq| seq >= state.acknowledged_below)
     }
 
     /// Makes later writes open a new session.
@@ -136,7 +150,7 @@ impl Session {
         state.last = last;
         state.open.insert(seq);
         state.used = true;
-        Some(SequenceNumber { session: self.clone(), seq })
+        Some(SequenceNumber { session: self.clone(), seq, ack_below: oldest })
     }
 }
 
@@ -151,6 +165,17 @@ impl SequenceNumber {
             "a write in flight must not be acknowledged"
         );
         SessionSeq { id: self.session.id, seq: self.seq, ack_below: oldest.unwrap_or(self.seq) }
+    }
+
+    /// Records that the cluster has applied this write, and stores a response of this size for it.
+    pub fn record_response(&self, bytes: usize) {
+        let mut state = self.session.state.lock();
+        state.acknowledged_below = state.acknowledged_below.max(self.ack_below);
+
+        if bytes > SMALL_RESPONSE_BYTES_MAX {
+            state.newest_large = state.newest_large.max(Some(self.seq));
+            self.session.stored_large.notify_one();
+        }
     }
 
     /// Makes later writes open a new session, after the cluster has reported that this one has expired.
@@ -210,9 +235,7 @@ impl Sessions {
         }
 
         let session = Session::new(owner.open_session(deadline).await?);
-        tokio::spawn(
-            self.dropped.clone().run_until_cancelled_owned(keep_alive(owner.upgrader(), session.clone())),
-        );
+        tokio::spawn(self.dropped.clone().run_until_cancelled_owned(upkeep::run(owner, session.clone())));
         *current = Some(session.clone());
         Ok(session)
     }
@@ -292,31 +315,6 @@ impl Client {
     }
 }
 
-/// Keeps a session alive until it expires, is closed or goes idle, or until its owner is gone.
-async fn keep_alive<O: SessionOwner>(owner: impl Fn() -> Option<O>, session: Arc<Session>) {
-    let mut idle = 0;
-    let options = CallOptions { timeout: Some(TTL / 6), ..CallOptions::default() };
-
-    while session.is_usable() {
-        sleep(TTL / 3).await;
-        let Some(owner) = owner() else { return };
-
-        let used = std::mem::take(&mut session.state.lock().used);
-        idle = if used { 0 } else { idle + 1 };
-        if idle >= IDLE_KEEP_ALIVES_MAX && session.end_if_unused() {
-            let closed = owner.end_session(session.id, options).await;
-            debug!(?closed, session = session.id, "closed an idle session");
-            return;
-        }
-
-        match owner.keep_alive(session.id, options.clone()).await {
-            Err(Error::LeaseNotFound(_)) => session.end(),
-            Err(error) => debug!(%error, session = session.id, "cannot keep the session alive"),
-            Ok(_) => {}
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -335,6 +333,25 @@ mod tests {
         );
         drop(second);
         assert_eq!(next().for_attempt(), SessionSeq { id: 7, seq: 3, ack_below: 3 });
+    }
+
+    #[test]
+    fn a_large_response_is_held_until_a_write_that_began_after_it_is_applied() {
+        let session = Session::new(7);
+        let next = || session.next_number(1).expect("the window is not full");
+        next().record_response(SMALL_RESPONSE_BYTES_MAX);
+        assert!(!session.holds_large_response());
+
+        let (large, concurrent) = (next(), next());
+        large.record_response(SMALL_RESPONSE_BYTES_MAX + 1);
+        concurrent.record_response(0);
+        drop((large, concurrent));
+        assert!(session.holds_large_response());
+
+        drop(next());
+        assert!(session.holds_large_response(), "a write that has failed may have acknowledged nothing");
+        next().record_response(0);
+        assert!(!session.holds_large_response());
     }
 
     #[test]
