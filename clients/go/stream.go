@@ -74,7 +74,7 @@ func (s *stream[T]) next() (T, error) {
 
 // noteEnd prepares the client for resuming a stream that has failed.
 func (s *stream[T]) noteEnd(c *Client, err error) *Error {
-	failure := fromStatus(err, s.member.endpoint, false)
+	failure := c.failureOf(err, s.member.endpoint, false)
 	switch {
 	case failure.remedy == logIn && s.token != "":
 		c.token.discard(s.token)
