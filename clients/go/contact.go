@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// confirmInterval is how often the client asks for the cluster's revision, and a tracked watch reports its own.
+	// confirmInterval is how often the client asks for the cluster's revision, and a stream with tracked watches reports its own.
 	confirmInterval = time.Second
 
 	// A watch is out of contact when the cluster has not confirmed it for this long.
@@ -29,6 +29,7 @@ type contact struct {
 	awaited      sample    // the oldest one that is ahead of reached, if any
 	confirmedAt  time.Time // zero while the age is unknown
 	isGoneBack   bool      // whether the cluster was found behind reached, for example after a rollback of its disks
+	isSuspended  bool      // whether no member has room for the watch
 	wasInContact bool
 	flips        uint64 // how often wasInContact has changed
 }
@@ -71,9 +72,16 @@ func (k *contact) note(s sample, positionBefore uint64) {
 	})
 }
 
+// suspend stops the confirmations, or resumes them, and reports whether that is a change. A copy without a watch may happen
+// to be current, but would miss the next change.
+func (k *contact) suspend(isSuspended bool) (isNews bool) {
+	k.update(func() { isNews, k.isSuspended = isSuspended != k.isSuspended, isSuspended })
+	return isNews
+}
+
 // confirm needs the mutex.
 func (k *contact) confirm(at time.Time) {
-	if !k.isGoneBack && at.After(k.confirmedAt) {
+	if !k.isGoneBack && !k.isSuspended && at.After(k.confirmedAt) {
 		k.confirmedAt = at
 	}
 }

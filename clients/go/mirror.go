@@ -33,8 +33,9 @@ type Mirror struct {
 // ctx and the options, which can choose a level and a route, apply only to that first read. To open a mirror without a
 // quorum, pass WithLevel([Eventual]).
 //
-// During an outage, the mirror keeps its copy, and [Mirror.IsInContact] returns false. It reads all keys again if a
-// compaction has discarded changes that it needs, or if the cluster's disks were rolled back.
+// During an outage, and while no member has room for its watch, the mirror keeps its copy, and [Mirror.IsInContact] returns
+// false. It reads all keys again if a compaction has discarded changes that it needs, or if the cluster's disks were rolled
+// back.
 //
 // The mirror ends if it exceeds 256 MiB, if its permission is revoked, or if the endpoints lead to another cluster, as after
 // a restore. It then keeps its last copy, and [Mirror.Changes] and [Mirror.Sync] report the cause.

@@ -30,7 +30,15 @@ func (m *Mirror) run() {
 
 // followAndReload follows the changes for as long as the history allows, and then reads all keys again.
 func (m *Mirror) followAndReload(ctx context.Context) error {
-	if err := m.follow(ctx); err != nil && !isOutsideHistory(err) {
+	err := m.follow(ctx)
+	for ; limitKindOf(err) == limitMember; err = m.follow(ctx) {
+		if m.contact.suspend(true) {
+			m.client.config.Logger.Warn("quorate: cannot follow a prefix: trying again", "prefix", m.prefix, "reason", ReasonOverloaded, "error", text(err))
+		}
+		sleep(ctx, confirmInterval)
+	}
+
+	if err != nil && !isOutsideHistory(err) {
 		return err
 	}
 	return m.load(ctx, read{})
@@ -49,7 +57,11 @@ func (m *Mirror) follow(ctx context.Context) error {
 	defer s.close()
 	m.watch.Store(s)
 
-	for {
+	for hasStarted := false; ; {
+		if !hasStarted && s.hasStarted() {
+			hasStarted = true
+			m.contact.suspend(false)
+		}
 		if _, isGoneBack := m.contact.position(); isGoneBack {
 			return nil
 		}

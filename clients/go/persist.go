@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"strings"
 )
 
 // persist repeats a step of a long-running loop, such as a candidate or a mirror, while it fails with errors that mayHeal
@@ -52,7 +51,7 @@ func mayHeal(err error) bool {
 
 	switch e.Reason {
 	case ReasonTooLarge:
-		return e.limit == "index_bytes_max" || strings.Contains(e.limit, "memory for leases")
+		return e.limitKind == limitCluster
 
 	case ReasonCanceled, ReasonDeadline, ReasonConnection, ReasonUnknownOutcome, ReasonOverloaded,
 		ReasonNoLeader, ReasonNoQuorum, ReasonNotLeader, ReasonNotReady, ReasonShuttingDown, ReasonStopped, ReasonRemoved,

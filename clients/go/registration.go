@@ -68,7 +68,7 @@ func (c *Client) Register(ctx context.Context, key, value string, ttl time.Durat
 
 // IsRegistered reports whether the key exists with this registration's lease, as far as the process can tell. It is false
 // during an outage that outlasts the TTL. It takes up to about two seconds to notice that another client has deleted or
-// overwritten the key.
+// overwritten the key, or up to the TTL while no member has room for a watch.
 func (r *Registration) IsRegistered() bool {
 	l := r.current.Load()
 	return l != nil && l.check() > 0 && l.ctx.Err() == nil
@@ -123,22 +123,12 @@ func (r *Registration) awaitLoss(ctx context.Context) {
 		defer context.AfterFunc(l.ctx, cancel)()
 	}
 
-	s := r.client.watches.subscribe(oneKey(r.key), r.revision+1, entryProgressInterval, make(chan struct{}, 1))
-	defer s.close()
-
-	for {
-		change, err := s.receive(ctx)
-		if err != nil {
-			return
-		}
-
-		for _, event := range change.events {
-			r.note(event.GetKv(), change.revision)
-			if event.GetDeleted() {
-				return
-			}
-		}
+	f := &keyFollower{client: r.client, key: r.key, ttl: r.ttl, revision: r.revision}
+	f.note = func(kv *pb.KeyValue, revision uint64) bool {
+		r.note(kv, revision)
+		return kv == nil
 	}
+	f.run(ctx)
 }
 
 // restore puts the key if it is missing. The key has usually expired with its lease, which the client may learn only from

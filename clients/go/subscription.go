@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"quorate.invalid/quorate/internal/pb"
@@ -20,6 +21,9 @@ const (
 	eventBytes = 200
 )
 
+// errDeaf is what poll returns for a subscription that has not been live for its deafTimeMax. The subscription continues.
+var errDeaf = errors.New("quorate: the watch is not live")
+
 // A subscription is one watch. It keeps its position while it moves from stream to stream.
 type subscription struct {
 	hub           *watchHub
@@ -27,17 +31,30 @@ type subscription struct {
 	progress      time.Duration
 	ready         chan struct{} // notified when poll has a result
 	wantsPrev     bool          // whether events carry the previous values
-	wantsProgress bool          // whether a progress report notifies ready too
+	wantsProgress bool          // whether its confirmation and its progress notify ready too
+	deafTimeMax   time.Duration // if not 0, poll returns errDeaf at least this often while it is not live
 
 	// The hub's mutex guards the rest.
-	id          uint64 // its id on the current stream, or 0
-	next        uint64 // the first revision that has not arrived
-	partial     change // the fragments of a large revision
-	unread      []change
-	unreadBytes int
-	isPaused    bool  // whether it has left the stream because of its unread changes
-	refusedAt   int64 // since when members have had no room for it
-	err         error // follows the unread changes
+	carrier      *carrier // nil between two rounds of its search, and after its end
+	id           uint64   // its id on the current stream, or 0
+	isConfirmed  bool     // whether the member has created it under that id
+	wasConfirmed bool     // whether any member has done so
+	next         uint64   // the first revision that has not arrived
+	partial      change   // the fragments of a large revision
+	unread       []change
+	unreadBytes  int
+	isPaused     bool // whether it has left the stream because of its unread changes
+	search       search
+	liveAt       int64 // the uptime at which it was last found live, or last reported as deaf
+	isDeaf       bool  // whether poll has yet to return errDeaf
+	err          error // follows the unread changes
+}
+
+// A search is the state of a subscription that a member has refused. In each round, it tries every member once.
+type search struct {
+	began   int64     // the uptime of the first refusal, or 0
+	tried   []*member // in this round
+	refusal *Error    // the latest in this round
 }
 
 // A change holds the events of one revision.
@@ -94,9 +111,17 @@ func (s *subscription) prompt() {
 	defer s.hub.mutex.Unlock()
 
 	if s.id != 0 {
-		s.hub.prompted[s] = struct{}{}
-		notify(s.hub.wake)
+		s.carrier.prompted[s] = struct{}{}
+		notify(s.carrier.wake)
 	}
+}
+
+// hasStarted reports whether any member has confirmed the subscription.
+func (s *subscription) hasStarted() bool {
+	s.hub.mutex.Lock()
+	defer s.hub.mutex.Unlock()
+
+	return s.wasConfirmed
 }
 
 // poll returns the next change or the subscription's error, and whether there is either.
@@ -105,6 +130,10 @@ func (s *subscription) poll() (_ change, ok bool, _ error) {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 
+	if len(s.unread) == 0 && s.err == nil && s.isDeaf {
+		s.isDeaf = false
+		return change{}, true, errDeaf
+	}
 	if len(s.unread) == 0 {
 		return change{}, s.err != nil, s.err
 	}
@@ -115,7 +144,9 @@ func (s *subscription) poll() (_ change, ok bool, _ error) {
 
 	if s.isPaused && len(s.unread) == 0 {
 		s.isPaused = false
-		h.attach(s)
+		if s.carrier != nil {
+			s.carrier.attach(s)
+		}
 	}
 	return next, true, nil
 }
@@ -138,8 +169,34 @@ func (s *subscription) request() *pb.WatchRequest {
 		StartRevision:      s.next,
 		PrevKv:             s.wantsPrev,
 		ProgressIntervalMs: uint64(s.progress.Milliseconds()),
+		SharedProgress:     true,
 		Fragment:           true,
 	})
+}
+
+// checkLiveness reports a subscription that would otherwise be deaf for too long by the next patrol. It is live while a
+// member has confirmed it, and its stream has recently been heard from. A stream ends when its member is out of touch.
+func (s *subscription) checkLiveness(now int64) {
+	switch {
+	case s.deafTimeMax == 0:
+	case s.isConfirmed && time.Duration(now-s.carrier.heardAt) < liveSilenceMax:
+		s.liveAt = now
+	case time.Duration(now-s.liveAt)+patrolInterval >= s.deafTimeMax:
+		s.liveAt, s.isDeaf = now, true
+		notify(s.ready)
+	}
+}
+
+// advance records that all changes up to revision have arrived.
+func (s *subscription) advance(revision uint64) {
+	if revision < s.next {
+		return
+	}
+
+	s.next = revision + 1
+	if s.wantsProgress {
+		notify(s.ready)
+	}
 }
 
 // handle applies a response other than a cancellation.
@@ -147,13 +204,13 @@ func (s *subscription) handle(r *pb.WatchResponse) {
 	revision := r.GetHeader().GetRevision()
 	switch {
 	case r.GetCreated():
-		s.refusedAt = 0
-		return
-	case r.GetProgress():
-		s.next = max(s.next, revision+1)
+		s.isConfirmed, s.wasConfirmed, s.search = true, true, search{}
 		if s.wantsProgress {
 			notify(s.ready)
 		}
+		return
+	case r.GetProgress():
+		s.advance(revision)
 		return
 	case revision < s.next:
 		return
@@ -177,7 +234,7 @@ func (s *subscription) handle(r *pb.WatchResponse) {
 
 	if s.unreadBytes >= s.hub.unreadBytesMax || s.unreadBytes >= unreadBytesMin && s.hub.unreadBytes >= allUnreadBytesMax {
 		s.isPaused = true
-		s.hub.detach(s)
+		s.carrier.detach(s)
 	}
 }
 

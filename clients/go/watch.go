@@ -84,7 +84,8 @@ func collectWatchOptions(options []WatchOption) (o watchOptions) {
 //
 // If its member fails or is cut off, the watch resumes on another. Unless you leave the loop, its last element is
 // an error: that of ctx, or [ErrCompacted] if the changes are no longer available, for example. All watches of a client
-// share one stream, and a slow loop delays no others.
+// share one stream, and a slow loop delays no others. A watch that its member has no room for tries the other members, and
+// fails with [ReasonOverloaded] if none has room within five seconds.
 //
 // During an outage, the loop waits silently, unless you pass [WithContactReports].
 func (c *Client) Watch(ctx context.Context, key string, start int64, options ...WatchOption) iter.Seq2[WatchResponse, error] {

@@ -2,42 +2,44 @@ package quorate
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"quorate.invalid/quorate/internal/pb"
 )
 
-// A watchHub carries all watches of a client on one stream, including those of its locks and waiters. This file has
-// its bookkeeping, and watch_stream.go its I/O.
+// patrolInterval is how often the hub retries refused subscriptions, and looks for those that are not live.
+const patrolInterval = time.Second
+
+// A watchHub has all watches of a client, including those of its locks and waiters. One stream carries them, except for
+// those that its member has refused. They try the other members, on further streams.
 type watchHub struct {
 	client *Client
-	wake   chan struct{} // notified when there is a request to send
+	main   *carrier
 
-	mutex          sync.Mutex
+	mutex          sync.Mutex                 // also guards the carriers and subscriptions
 	all            map[*subscription]struct{} // those that have not ended
-	unsent         map[*subscription]struct{} // those that the stream has yet to create
-	byID           map[uint64]*subscription   // those on the stream
-	cancelled      []uint64                   // the ids that the stream has yet to cancel
-	prompted       map[*subscription]struct{} // those for which the stream has yet to request a progress report
-	lastID         uint64
+	overflow       map[*member]*carrier       // for refused subscriptions
+	isPatrolling   bool
 	unreadBytes    int
-	unreadBytesMax int                // of one subscription
-	stopOpening    context.CancelFunc // ends the search for a stream, if one is running
+	unreadBytesMax int // of one subscription
 }
 
 func newWatchHub(c *Client) *watchHub {
-	return &watchHub{
-		client:   c,
-		wake:     make(chan struct{}, 1),
-		all:      map[*subscription]struct{}{},
-		unsent:   map[*subscription]struct{}{},
-		byID:     map[uint64]*subscription{},
-		prompted: map[*subscription]struct{}{},
-		lastID:   scoutID,
-
+	h := &watchHub{
+		client:         c,
+		all:            map[*subscription]struct{}{},
+		overflow:       map[*member]*carrier{},
 		unreadBytesMax: unreadBytesMax,
 	}
+	h.main = newCarrier(h, nil)
+	return h
+}
+
+// run returns when the client is closed.
+func (h *watchHub) run() {
+	h.main.run()
 }
 
 // subscribe watches keys from the revision start, which must not be 0. Several subscriptions may share ready, which
@@ -53,7 +55,14 @@ func (h *watchHub) add(s *subscription) *subscription {
 
 	s.hub = h
 	h.all[s] = struct{}{}
-	h.attach(s)
+	h.main.add(s)
+
+	if !h.isPatrolling {
+		h.isPatrolling = h.client.spawn(func() {
+			for sleep(h.client.closed, patrolInterval) && h.patrol() {
+			}
+		})
+	}
 	return s
 }
 
@@ -77,134 +86,79 @@ func (h *watchHub) checkOpen(ctx context.Context) error {
 	// A failure explains the wait only while there is no stream.
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
-	if h.stopOpening != nil {
+	if h.main.stopOpening != nil {
 		return interrupted(ctx, h.client.recentFailure())
 	}
 	return interrupted(ctx, nil)
 }
 
-// takeRequests returns what the stream must send next.
-func (h *watchHub) takeRequests() (requests []*pb.WatchRequest) {
+// patrol begins a new round for the refused subscriptions, and tells those that ask for it that they are not live. It
+// returns false if no subscription is left.
+func (h *watchHub) patrol() bool {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 
-	// Cancel first, which may make room for the others.
-	for _, id := range h.cancelled {
-		requests = append(requests, cancelRequest(id))
-	}
-	h.cancelled = nil
-
-	for s := range h.unsent {
-		// With a new id each time, responses to an earlier request cannot be mistaken for this one's.
-		h.lastID++
-		s.id, h.byID[h.lastID] = h.lastID, s
-		requests = append(requests, s.request())
-	}
-	clear(h.unsent)
-
-	for s := range h.prompted {
-		if s.id != 0 {
-			requests = append(requests, progressRequest(s.id))
-		}
-	}
-	clear(h.prompted)
-	return requests
-}
-
-// tick retries the subscriptions for which the member had no room. It returns the id of any watch, and false if no
-// subscription is left.
-func (h *watchHub) tick() (anyID uint64, isNeeded bool) {
-	h.mutex.Lock()
-	defer h.mutex.Unlock()
-
-	if len(h.byID)+len(h.unsent) < len(h.all) {
-		for s := range h.all {
-			h.attach(s)
-		}
-	}
-
-	for id := range h.byID {
-		return id, true
-	}
-	return scoutID, len(h.all) > 0
-}
-
-// dispatch passes a response to its subscription. It returns an error if the stream must be replaced.
-func (h *watchHub) dispatch(r *pb.WatchResponse) error {
-	h.mutex.Lock()
-	defer h.mutex.Unlock()
-
-	s := h.byID[r.GetWatchId()]
-	if s == nil {
-		return nil
-	}
-	if !r.GetCanceled() {
-		s.handle(r)
-		return nil
-	}
-
-	failure := fromDetail(r.GetCancel(), r.GetCancelMessage())
-	switch {
-	// A quorum has confirmed that the revision does not exist, so unlike a read, a watch need not try other members.
-	case failure.remedy == giveUp, failure.Reason == ReasonFutureRevision:
-		h.end(s, withOutcome(failure, false))
-
-	// The member may still count the watches of a broken stream, so a limit gets a moment to clear.
-	case failure.remedy == backOff && s.refusedAt == 0:
-		s.refusedAt = uptime()
-		h.detach(s)
-	case failure.remedy == backOff && isRecent(s.refusedAt, quotaWait):
-		h.detach(s)
-	case failure.remedy == backOff:
-		h.end(s, failure)
-
-	default:
-		return failure
-	}
-	return nil
-}
-
-// reset prepares all subscriptions for a new stream.
-func (h *watchHub) reset() {
-	h.mutex.Lock()
-	defer h.mutex.Unlock()
-
+	now := uptime()
 	for s := range h.all {
-		h.detach(s)
-		h.attach(s)
+		if s.carrier == nil {
+			h.main.add(s)
+		}
+		s.checkLiveness(now)
 	}
-	h.cancelled = []uint64{scoutID}
-}
 
-func (h *watchHub) endAll(err error) {
-	h.mutex.Lock()
-	defer h.mutex.Unlock()
-
-	for s := range h.all {
-		h.end(s, err)
-	}
+	h.isPatrolling = len(h.all) > 0
+	return h.isPatrolling
 }
 
 // The methods below need the mutex.
 
-// attach has the stream create s, unless it has done so, or s is paused or has ended.
-func (h *watchHub) attach(s *subscription) {
-	if s.id == 0 && !s.isPaused && s.err == nil {
-		h.unsent[s] = struct{}{}
-		notify(h.wake)
+// passOn moves s to the next member of its round, after m has refused it or has failed. Only a refusal begins a round, so
+// an outage never ends a subscription.
+func (h *watchHub) passOn(s *subscription, m *member, failure *Error) {
+	s.carrier.passedOnAt = uptime()
+	s.carrier.remove(s)
+
+	search := &s.search
+	search.tried = append(search.tried, m)
+
+	// The kind of the limit does not matter: a member without memory for another stream reports it as load.
+	if failure.Reason == ReasonOverloaded {
+		refusal := *failure
+		refusal.limitKind = limitMember
+		search.refusal = &refusal
+		if search.began == 0 {
+			search.began = uptime()
+		}
 	}
+
+	if next := h.bestMember(search.tried); next != nil {
+		h.overflowTo(next).add(s)
+		return
+	}
+
+	// A member may still count the watches of a broken stream, so the limits get a moment to clear.
+	if search.refusal != nil && !isRecent(search.began, quotaWait) {
+		h.end(s, search.refusal)
+	}
+	search.tried, search.refusal = nil, nil
 }
 
-// detach takes s off the stream. A member sends an incomplete revision again when s returns.
-func (h *watchHub) detach(s *subscription) {
-	delete(h.unsent, s)
-	delete(h.prompted, s)
-	if s.id != 0 {
-		delete(h.byID, s.id)
-		h.cancelled = append(h.cancelled, s.id)
-		s.id, s.partial = 0, change{}
-		notify(h.wake)
+// bestMember returns nil if every member has been tried.
+func (h *watchHub) bestMember(tried []*member) (best *member) {
+	for _, m := range h.client.members.all() {
+		if !slices.Contains(tried, m) && !m.isForeign.Load() && (best == nil || m.rank(false) < best.rank(false)) {
+			best = m
+		}
 	}
+	return best
+}
+
+func (h *watchHub) overflowTo(m *member) *carrier {
+	if h.overflow[m] == nil {
+		h.overflow[m] = newCarrier(h, m)
+		h.client.spawn(h.overflow[m].run)
+	}
+	return h.overflow[m]
 }
 
 func (h *watchHub) end(s *subscription, err error) {
@@ -213,11 +167,9 @@ func (h *watchHub) end(s *subscription, err error) {
 	}
 
 	s.err = err
-	h.detach(s)
+	if s.carrier != nil {
+		s.carrier.remove(s)
+	}
 	delete(h.all, s)
 	notify(s.ready)
-
-	if len(h.all) == 0 && h.stopOpening != nil {
-		h.stopOpening()
-	}
 }

@@ -3,6 +3,7 @@ package quorate
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"quorate.invalid/quorate/internal/pb"
@@ -14,87 +15,146 @@ const (
 
 	// pingInterval is how often the stream asks for a sign of life. An unused stream ends within this time.
 	pingInterval = time.Second
+
+	// The watches of a stream are not live once it has been silent for this long.
+	liveSilenceMax = 3 * pingInterval
+
+	// pinnedOpenTimeMax is how long refused watches wait for a stream to one member before they try the next.
+	pinnedOpenTimeMax = 2 * time.Second
 )
 
-// A watchStream is one incarnation of a hub's stream.
+// A watchStream is one incarnation of a carrier's stream.
 type watchStream struct {
 	*stream[*pb.WatchResponse]
 	requests pb.Watch_WatchClient
 }
 
 // run keeps a stream open while there are subscriptions. It returns when the client is closed.
-func (h *watchHub) run() {
-	c := h.client
+func (k *carrier) run() {
+	c := k.hub.client
 	needsContact := false
 
 	for failures := 0; c.closed.Err() == nil; {
-		s := h.open(needsContact)
+		s := k.open(needsContact)
 		if s == nil {
 			continue
 		}
 
 		opened := uptime()
-		failure := h.serve(s)
+		failure := k.serve(s)
 		if failure == nil || !isRecent(opened, streamSilenceMax) {
 			failures = 0
 		}
 
 		needsContact = failure != nil && failure.isUnableToServe()
-		switch {
-		case failure == nil || c.closed.Err() != nil:
-		case failure.remedy == giveUp && failures > 0:
-			h.endAll(withOutcome(failure, false))
-		default:
-			sleep(c.closed, failure.retryAfter+pauseAfter(failures))
-			failures++
+		if failure == nil || c.closed.Err() != nil {
+			continue
 		}
+
+		if k.pinned != nil {
+			k.passAllOn(k.pinned, failure)
+		} else if failure.remedy == giveUp && failures > 0 {
+			k.endAll(withOutcome(failure, false))
+			continue
+		}
+		sleep(c.closed, failure.retryAfter+pauseAfter(failures))
+		failures++
 	}
 }
 
 // open returns a stream, or nil if none is needed any more. With needsContact, it accepts only a member that is in
 // touch with the cluster, so that an outage does not make the client create its watches again and again.
-func (h *watchHub) open(needsContact bool) *watchStream {
+func (k *carrier) open(needsContact bool) *watchStream {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 
-	keys := h.beginOpening(cancel)
+	keys := k.beginOpening(cancel)
 	if keys == nil {
-		h.await(ctx, h.wake)
+		k.hub.await(ctx, k.wake)
 		return nil
 	}
-	defer h.endOpening()
+	defer k.endOpening()
 
-	p := plan{lane: localLane}
+	if k.pinned != nil {
+		return k.openPinned(ctx, keys)
+	}
+	return k.openAny(ctx, keys, needsContact)
+}
+
+func (k *carrier) openAny(ctx context.Context, keys *pb.Keys, needsContact bool) *watchStream {
+	c, p := k.hub.client, plan{lane: localLane}
 	if needsContact {
 		p.lane = leaderLane
 	}
-	s, err := h.client.call(ctx, p, func(ctx context.Context, m *member) (*watchStream, error) {
-		return openWatchStream(ctx, m, keys, needsContact)
-	})
 
-	if err != nil && ctx.Err() == nil {
-		h.endAll(err)
+	// A refusal ends the call, because the subscriptions then try the other members by themselves.
+	var refuser atomic.Pointer[member]
+	s, err := c.call(ctx, p, func(ctx context.Context, m *member) (*watchStream, error) {
+		s, err := openWatchStream(ctx, m, keys, needsContact)
+		if err == nil {
+			return s, nil
+		}
+
+		failure := c.failureOf(err, m.endpoint, false)
+		if failure.Reason == ReasonOverloaded {
+			refuser.Store(m)
+			failure.remedy = giveUp
+		}
+		return nil, failure
+	})
+	if err == nil || ctx.Err() != nil {
+		return s
 	}
-	return s
+
+	if m := refuser.Load(); m != nil && failedWith(err, ReasonOverloaded) {
+		k.passAllOn(m, err.(*Error))
+	} else {
+		k.endAll(err)
+	}
+	return nil
+}
+
+// openPinned makes one attempt. Room on a member that is cut off is of no use, so the member must be in touch.
+func (k *carrier) openPinned(ctx context.Context, keys *pb.Keys) *watchStream {
+	c, m := k.hub.client, k.pinned
+	attempt, cancel := context.WithTimeout(ctx, pinnedOpenTimeMax)
+	defer cancel()
+	defer context.AfterFunc(c.closed, cancel)()
+
+	var s *watchStream
+	authorized, token, err := c.withMetadata(attempt, localLane)
+	if err == nil {
+		s, err = openWatchStream(authorized, m, keys, true)
+	}
+	if err == nil || ctx.Err() != nil {
+		return s
+	}
+
+	failure := c.failureOf(err, m.endpoint, false)
+	if failure.remedy == logIn && token != "" {
+		c.token.discard(token)
+	}
+	k.passAllOn(m, failure)
+	return nil
 }
 
 // beginOpening returns the keys of any subscription, or nil if there is none.
-func (h *watchHub) beginOpening(stop context.CancelFunc) *pb.Keys {
-	h.mutex.Lock()
-	defer h.mutex.Unlock()
+func (k *carrier) beginOpening(stop context.CancelFunc) *pb.Keys {
+	k.hub.mutex.Lock()
+	defer k.hub.mutex.Unlock()
 
-	for s := range h.all {
-		h.stopOpening = stop
+	for s := range k.all {
+		k.stopOpening = stop
 		return s.keys
 	}
 	return nil
 }
 
-func (h *watchHub) endOpening() {
-	h.mutex.Lock()
-	defer h.mutex.Unlock()
+func (k *carrier) endOpening() {
+	k.hub.mutex.Lock()
+	defer k.hub.mutex.Unlock()
 
-	h.stopOpening = nil
+	k.stopOpening = nil
 }
 
 func openWatchStream(ctx context.Context, m *member, keys *pb.Keys, needsContact bool) (*watchStream, error) {
@@ -142,53 +202,54 @@ func receiveWatch(responses pb.Watch_WatchClient, m *member, needsContact bool) 
 }
 
 // serve carries the subscriptions on s until it fails. It returns nil if s is no longer needed.
-func (h *watchHub) serve(s *watchStream) *Error {
+func (k *carrier) serve(s *watchStream) *Error {
 	// If this was one of the client's first calls, another one may have bound it to a different cluster meanwhile.
-	if s.first.GetHeader().GetClusterId() != h.client.ClusterID() {
+	if s.first.GetHeader().GetClusterId() != k.hub.client.ClusterID() {
 		s.hangUp()
 		return &Error{Reason: ReasonConnection, Message: s.member.endpoint + " belongs to another cluster", remedy: retry}
 	}
-	h.reset()
+	k.reset()
 
 	// A member stops reading while its responses are unread, so the requests need a goroutine of their own.
 	var sending sync.WaitGroup
 	var isUnused bool
-	sending.Go(func() { isUnused = h.send(s) })
+	sending.Go(func() { isUnused = k.send(s) })
 
 	var err error
 	for err == nil {
 		var r *pb.WatchResponse
 		if r, err = s.next(); err == nil {
-			err = h.dispatch(r)
+			err = k.dispatch(s.member, r)
 		}
 	}
 	s.hangUp()
 	sending.Wait()
+	k.forEach(k.detach)
 
 	if isUnused {
 		return nil
 	}
-	return s.noteEnd(h.client, err)
+	return s.noteEnd(k.hub.client, err)
 }
 
-// send sends the hub's requests until s ends. It hangs up and returns true if no subscription is left.
-func (h *watchHub) send(s *watchStream) (isUnused bool) {
+// send sends the carrier's requests until s ends. It hangs up and returns true if no subscription is left.
+func (k *carrier) send(s *watchStream) (isUnused bool) {
 	ticks := time.NewTicker(pingInterval)
 	defer ticks.Stop()
 
 	for {
 		// If a request fails, Recv returns the cause.
-		for _, request := range h.takeRequests() {
+		for _, request := range k.takeRequests() {
 			_ = s.requests.Send(request)
 		}
 
 		select {
-		case <-h.wake:
+		case <-k.wake:
 		case <-s.ctx.Done():
 			return false
 
 		case <-ticks.C:
-			id, isNeeded := h.tick()
+			id, isNeeded := k.anyID()
 			if !isNeeded {
 				s.hangUp()
 				return true

@@ -114,7 +114,7 @@ func isWatched(client *Client, key string) bool {
 	client.watches.mutex.Lock()
 	defer client.watches.mutex.Unlock()
 
-	for _, s := range client.watches.byID {
+	for _, s := range client.watches.main.byID {
 		if string(s.keys.GetKey()) == key {
 			return true
 		}
@@ -224,7 +224,7 @@ func TestAStreamToAnotherClusterCarriesNoWatch(t *testing.T) {
 	// The stream is opened before the client knows its cluster, so no member can reject it.
 	s := must(openWatchStream(ctx, client.members.all()[0], oneKey(key), false))
 	client.clusterID.Store(s.GetHeader().GetClusterId() + 1)
-	equal(t, client.watches.serve(s) != nil, true)
+	equal(t, client.watches.main.serve(s) != nil, true)
 }
 
 func (c *Client) waitForChange(ctx context.Context, prefix string, after int64) error {
