@@ -12,5 +12,6 @@ mod locks;
 mod long_queues;
 mod losses;
 mod overwritten;
+mod refused_watches;
 mod semaphores;
 mod wrong_use;

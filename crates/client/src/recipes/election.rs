@@ -15,7 +15,7 @@ use quorate_types::{
 use tokio::task::coop::consume_budget;
 
 use super::{
-    backoff::{Backoff, retry},
+    backoff::{Backoff, retry, wait_for_turn},
     lock, queue,
 };
 use crate::{
@@ -87,7 +87,8 @@ pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Resu
 /// first change after that revision instead.
 ///
 /// The stream does not cache the candidates' values. When a leader leaves, the stream reads the successor
-/// from the store, at the revision of the change. If the underlying watch breaks, it is resumed.
+/// from the store, at the revision of the change. If the underlying watch breaks, it is resumed. If no member has
+/// room for it, the stream logs a warning and keeps trying.
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -110,7 +111,29 @@ pub async fn observe<A: Api>(
     after: Revision,
     options: CallOptions,
 ) -> Result<LeaderStream, Error> {
-    start_observer(&api.shared_backend(), name, after, options).await
+    start_observer(&api.shared_backend(), name, after, options, IfRefused::KeepsTrying).await
+}
+
+/// Like [`observe`], for a member that serves a client. The stream ends with `Overloaded` if the member has no room for
+/// its watch, so that the client can try another one.
+///
+/// # Errors
+/// The same as for [`observe`].
+#[doc(hidden)]
+pub async fn observe_for_client<A: Api>(
+    api: &A,
+    name: &Bytes,
+    after: Revision,
+    options: CallOptions,
+) -> Result<LeaderStream, Error> {
+    start_observer(&api.shared_backend(), name, after, options, IfRefused::Fails).await
+}
+
+/// What an observer does if there is no room for its watch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfRefused {
+    KeepsTrying,
+    Fails,
 }
 
 fn start_observer<'a>(
@@ -118,6 +141,7 @@ fn start_observer<'a>(
     name: &'a Bytes,
     after: Revision,
     options: CallOptions,
+    if_refused: IfRefused,
 ) -> BoxFuture<'a, Result<LeaderStream, Error>> {
     Box::pin(async move {
         consume_budget().await;
@@ -131,6 +155,8 @@ fn start_observer<'a>(
             seen: if after == 0 { header.revision } else { after },
             leader: leader.as_ref().map(Fingerprint::of),
             backoff: Backoff::default(),
+            if_refused,
+            is_refused: false,
         };
 
         // A caller that resumes after a revision already knows who led then.
@@ -175,36 +201,54 @@ struct Observer {
     leader: Option<Fingerprint>,
     /// The backoff between attempts to restart a failed watch.
     backoff: Backoff,
+    if_refused: IfRefused,
+    /// Whether the observer has logged a refusal, and has had no watch since.
+    is_refused: bool,
 }
 
 impl Observer {
     /// Waits for the next change. Opens the `updates` stream if necessary.
     async fn next(&mut self, updates: &mut Option<WatchStream>) -> Result<ElectionLeader, Error> {
         loop {
-            let stream = match updates {
-                Some(stream) => stream,
-                None => {
-                    let started = retry(&self.api, || self.api.watch_with(self.watch(), None)).await?;
-                    updates.insert(started)
-                }
-            };
-
-            let error = match stream.next().await {
-                Some(Ok(update)) => {
+            let error = match self.next_update(updates).await {
+                Ok(update) => {
                     self.backoff = Backoff::default();
+                    if std::mem::take(&mut self.is_refused) {
+                        tracing::info!("observing the election again");
+                    }
                     match self.apply(update).await? {
                         Some(change) => return Ok(change),
                         None => continue,
                     }
                 }
-                Some(Err(error)) => error,
-                None => Error::NotReady("the watch has ended".to_owned()),
+                Err(error) => error,
             };
+
+            if matches!(error, Error::Overloaded { .. }) {
+                if self.if_refused == IfRefused::Fails {
+                    return Err(error);
+                }
+                if !std::mem::replace(&mut self.is_refused, true) {
+                    tracing::warn!(%error, "cannot observe an election, whose leader may change unseen: trying again");
+                }
+            }
 
             // The next round starts a new watch, from the last revision that was applied.
             *updates = None;
             self.backoff.pause_after(&self.api, error).await?;
         }
+    }
+
+    async fn next_update(&mut self, updates: &mut Option<WatchStream>) -> Result<WatchUpdate, Error> {
+        let stream = match updates {
+            Some(stream) => stream,
+            None => {
+                wait_for_turn(&self.api).await;
+                updates.insert(self.api.watch_with(self.watch(), None).await?)
+            }
+        };
+
+        stream.next().await.unwrap_or_else(|| Err(Error::NotReady("the watch has ended".to_owned())))
     }
 
     fn watch(&self) -> Watch {

@@ -114,6 +114,8 @@ pub(super) struct Queue {
     pub header: Header,
     /// Ordered by create revision.
     pub entries: Vec<Entry>,
+    /// The number of keys that the query selects, whether they were read or not, and whether they are entries or not.
+    pub keys: u64,
     /// The number of keys before `entries` that were not read: see [`Query::newest`]. The count includes
     /// unrelated keys under the lock's prefix.
     pub skipped: u64,
@@ -158,12 +160,14 @@ async fn read_once(api: &SharedBackend, query: &Query, options: &CallOptions) ->
     };
 
     let mut answer = api.range_with(range.clone(), level.into(), options.clone()).await?;
-    let mut queue = Queue { header: answer.header.clone(), entries: Vec::new(), skipped: 0, more: false };
+    let keys = answer.result.count;
+    let mut queue =
+        Queue { header: answer.header.clone(), entries: Vec::new(), keys, skipped: 0, more: false };
 
     // The newest entries are a single page, which arrives in descending order.
     if query.newest.is_some() {
         let mut newest = answer.result.kvs;
-        queue.skipped = answer.result.count - newest.len() as u64;
+        queue.skipped = keys - newest.len() as u64;
         newest.sort_by(|a, b| (a.create_revision, &a.key).cmp(&(b.create_revision, &b.key)));
         queue.add_page(query, newest);
         return Ok(queue);

@@ -141,6 +141,11 @@ impl WaitingCall {
         WaitingCall { entry, watcher, reported: None }
     }
 
+    /// Makes the waiter log a warning the first time that it must poll for lack of a watch.
+    pub fn log_refused_watch(&mut self) {
+        self.watcher.logs_refusal = true;
+    }
+
     /// Takes the lock if nothing blocks this waiter, and otherwise leaves the queue.
     pub async fn try_once(mut self) -> Result<(Header, Option<Held>), Error> {
         let Standing { header, position } = self.standing().await?;

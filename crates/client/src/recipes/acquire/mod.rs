@@ -250,6 +250,8 @@ impl<E: Future<Output = (End, Instant)>> Wait<'_, E> {
         mut progress: LockProgress,
         lease: &OwnedLease,
     ) -> Result<Held, Error> {
+        waiter.log_refused_watch();
+
         let mut renewal_errors = lease.renewal_errors();
         loop {
             (self.report)(Ok(&progress));

@@ -13,7 +13,11 @@
 //! include that change. Any state that does so was current at some moment during the call, so a grant based on it is
 //! linearizable. The same holds for a grant based on a watch event. A waiter that was frozen still reads the queue
 //! first, because it would otherwise start to work with a lock that it lost long ago.
+//!
+//! If no member has room for its watches, a waiter keeps its place and polls instead. It tries to watch again after each
+//! read of the queue.
 
+mod poll;
 mod wait;
 
 use bytes::Bytes;
@@ -21,9 +25,11 @@ use futures::{StreamExt, TryFutureExt, future::BoxFuture};
 use quorate_types::{
     CallOptions, Error, Guard, Header, KeyRange, LeaseId, LockKey, LockMode, Revision, Watch, mutant::Mutant,
 };
-use tokio::time::Instant;
 
-use self::wait::{Behind, Next, Wait, Woken, poll_interval};
+use self::{
+    poll::{Plan, Poll, Probe},
+    wait::{Behind, Next, Wait, Watches, Woken},
+};
 use super::{
     backoff::{Backoff, retry},
     loss::lock_lost,
@@ -70,7 +76,7 @@ pub struct Standing {
 pub struct QueueWatcher {
     api: SharedBackend,
     entry: WatchedEntry,
-    /// The watches that wait for the blocker to be deleted.
+    /// The watches and polls that wait for the blocker to be deleted.
     wait: Option<Wait>,
     /// The revision of the change that the next read of the queue must see. If it is 0, that read is linearizable.
     changed_at: Revision,
@@ -78,6 +84,8 @@ pub struct QueueWatcher {
     backoff: Backoff,
     /// Whether the last read found the entry on another lease than its own, or on none.
     pub(super) is_detached: bool,
+    /// Whether to log the next refusal of a watch. A member logs none for the calls that it serves.
+    pub(super) logs_refusal: bool,
 }
 
 // The async methods take `&mut self` so that their futures are `Send`. With `&self` they would not be,
@@ -97,6 +105,7 @@ impl QueueWatcher {
             changed_at: written_at,
             backoff: Backoff::default(),
             is_detached: false,
+            logs_refusal: false,
         }
     }
 
@@ -108,9 +117,17 @@ impl QueueWatcher {
     #[allow(clippy::should_implement_trait, reason = "it returns a future, as a stream's `next` does")]
     pub fn next(&mut self) -> BoxFuture<'_, Result<Standing, Error>> {
         Box::pin(async move {
-            if let Some(wait) = &mut self.wait {
-                // The wait is cleared only once it has ended, so that a cancelled call keeps its watches.
+            while let Some(wait) = &mut self.wait {
                 let woken = wait.woken(&self.api).await;
+                if let Woken::WatchFailed(error @ Error::Overloaded { .. }) = &woken {
+                    if std::mem::take(&mut self.logs_refusal) {
+                        tracing::warn!(%error, "cannot watch a lock or an election: polling instead");
+                    }
+                    wait.stop_watching();
+                    continue;
+                }
+
+                // The wait is cleared only once it has ended, so that a cancelled call keeps its watches.
                 self.wait = None;
 
                 match woken {
@@ -148,7 +165,7 @@ impl QueueWatcher {
         };
 
         loop {
-            let Queue { header, entries, skipped, .. } = self.read_ahead(&query).await?;
+            let Queue { header, entries, keys, skipped, .. } = self.read_ahead(&query).await?;
             let position = skipped + entries.len() as u64;
 
             if let Some(blocker) = queue::blocker(mode, &entries) {
@@ -157,7 +174,9 @@ impl QueueWatcher {
                 } else {
                     queue::awaited(mode, blocker, entries, skipped)
                 };
-                self.wait = Some(self.wait_for(awaited, header.revision, position));
+                let poll = self.poll_for(&awaited, position, keys, skipped);
+                let watches = Some(self.watches_for(awaited, header.revision));
+                self.wait = Some(Wait { watches, poll });
                 return Ok(Standing { header, position: Some(position) });
             }
             if skipped == 0 {
@@ -197,13 +216,32 @@ impl QueueWatcher {
         Ok(queue)
     }
 
+    /// Plans the polls for what the waiter awaits. `keys` and `skipped` are those of the [`Queue`] that it has read.
+    fn poll_for(&self, awaited: &Awaited, position: u64, keys: u64, skipped: u64) -> Poll {
+        let WatchedEntry { name, key: own_key, token, blocked_by, .. } = &self.entry;
+        let of_key = |key: &Bytes| Probe::of_key(key.clone(), *token, position);
+        let of_queue = |deletions: u64| {
+            Probe::of_queue(LockKey::queue(name), *token, keys.saturating_sub(deletions), skipped + deletions)
+        };
+
+        let (plan, blocker) = match awaited {
+            Awaited::AnyOf(obstacles) => match &obstacles[..] {
+                [key] => (Plan::Next, of_key(key)),
+                _ => (Plan::Next, of_queue(1)),
+            },
+            Awaited::Blocker(Blocker::Key(key)) if *blocked_by == BlockedBy::AnyKey => {
+                (Plan::BlockerOnly, of_key(key))
+            }
+            Awaited::Blocker(Blocker::Key(key)) => (Plan::Behind, of_key(key)),
+            Awaited::Blocker(Blocker::Count(count)) => (Plan::Behind, of_queue(*count as u64)),
+        };
+        Poll::new(plan, blocker, own_key.clone(), position)
+    }
+
     /// Watches what the waiter awaits, and its own entry, for changes after `revision`.
-    fn wait_for(&self, awaited: Awaited, revision: Revision, position: u64) -> Wait {
+    fn watches_for(&self, awaited: Awaited, revision: Revision) -> Watches {
         let own_key = self.entry.key.clone();
         let queue = LockKey::queue(&self.entry.name);
-        let is_any_key = self.entry.blocked_by == BlockedBy::AnyKey;
-
-        let poll_at = Instant::now() + poll_interval(if is_any_key { 0 } else { position });
 
         // The watches start right after the read, so that they miss no change.
         let changes = |keys| Watch { start_revision: revision + 1, ..Watch::new(keys) };
@@ -214,7 +252,7 @@ impl QueueWatcher {
             Awaited::AnyOf(obstacles) => {
                 let changes = self.watch(changes(queue));
                 let awake = self.api.env().now();
-                return Wait::Next(Next { own_key, obstacles, changes, poll_at, awake });
+                return Watches::Next(Next { own_key, obstacles, changes, awake });
             }
             Awaited::Blocker(blocker) => blocker,
         };
@@ -224,14 +262,12 @@ impl QueueWatcher {
             Blocker::Key(key) => (KeyRange::key(key), None, 1),
             Blocker::Count(count) => (queue, Some(self.entry.name.clone()), count),
         };
-        Wait::Behind(Behind {
+        Watches::Behind(Behind {
             own_deletion: deletions(KeyRange::key(own_key.clone())),
             own_key,
             name,
             deletions_left,
-            polled_blocker: is_any_key.then(|| keys.clone()),
             deletions: deletions(keys),
-            poll_at,
         })
     }
 

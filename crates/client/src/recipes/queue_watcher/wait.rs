@@ -1,35 +1,19 @@
 //! The time between two reads of a lock's queue, in which a waiter follows its watches.
 
+use std::future::pending;
+
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use quorate_common::env::{Env, Moment};
-use quorate_types::{
-    CallOptions, Error, ErrorClass, Header, KeyRange, Level, LockKey, Range, Revision, WatchEvent,
-    WatchUpdate, mutant::Mutant,
-};
-use tokio::time::{Duration, Instant, sleep_until, timeout_at};
+use quorate_types::{Error, Header, LockKey, Revision, WatchEvent, WatchUpdate, mutant::Mutant};
+use tokio::time::{Duration, timeout};
 
+use super::poll::Poll;
 use crate::{api::WatchStream, backend::SharedBackend};
-
-/// The base interval at which a waiter rereads the queue. Waiters poll because a partitioned member cannot
-/// notify its watchers.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A waiter that has not run for this long was frozen. The events that it then finds are of unknown age, and later ones
 /// may still be on their way. A waiter that runs looks at the clock twice in this time.
 const FROZEN_AFTER: Duration = Duration::from_secs(1);
-
-/// Returns the time until a waiter with `position` entries ahead polls. Waiters near the front react quickly, and those
-/// further back add little load.
-pub(super) fn poll_interval(position: u64) -> Duration {
-    let position = u32::try_from(position).unwrap_or(u32::MAX);
-
-    // A waiter does not notice when it moves up in the queue, so without a cap its interval would stay long. But each
-    // poll makes the member scan the whole queue. If thousands of waiters shared one cap, their polls would come
-    // together, and delay the reads of the first waiter.
-    let cap = Duration::from_secs(60).max(Duration::from_millis(100) * position);
-    (POLL_INTERVAL * position.saturating_add(1)).min(cap)
-}
 
 /// Why a wait ended.
 pub(super) enum Woken {
@@ -44,18 +28,40 @@ pub(super) enum Woken {
     WatchFailed(Error),
 }
 
-pub(super) enum Wait {
+pub(super) struct Wait {
+    /// `None` once a watch was refused.
+    pub watches: Option<Watches>,
+    pub poll: Poll,
+}
+
+pub(super) enum Watches {
     Next(Next),
     Behind(Behind),
 }
 
 impl Wait {
-    /// Resolves when the wait ends. Cancel-safe.
+    /// Resolves when the wait ends. The watches stay open during a poll. Cancel-safe.
     pub async fn woken(&mut self, api: &SharedBackend) -> Woken {
-        match self {
-            Wait::Next(next) => next.woken(api.env()).await,
-            Wait::Behind(behind) => behind.woken(api).await,
+        let Wait { watches, poll } = self;
+        let watched = async {
+            match watches {
+                Some(Watches::Next(next)) => next.woken(api.env()).await,
+                Some(Watches::Behind(behind)) => behind.woken().await,
+                None => pending().await,
+            }
+        };
+
+        tokio::select! {
+            biased;
+            woken = watched => woken,
+            () = poll.read_due(api) => Woken::ReadQueue { changed_at: 0 },
         }
+    }
+
+    /// Closes the watches, and relies on polls alone.
+    pub fn stop_watching(&mut self) {
+        self.watches = None;
+        self.poll.replace_watches();
     }
 }
 
@@ -68,7 +74,6 @@ pub(super) struct Next {
     /// The deletion of any of these keys frees the lock.
     pub obstacles: Vec<Bytes>,
     pub changes: WatchStream,
-    pub poll_at: Instant,
     /// When the waiter last looked at its watch.
     pub awake: Moment,
 }
@@ -76,12 +81,11 @@ pub(super) struct Next {
 impl Next {
     async fn woken(&mut self, env: &Env) -> Woken {
         loop {
-            let look_at = self.poll_at.min(Instant::now() + FROZEN_AFTER / 2);
-            let update = timeout_at(look_at, self.changes.next()).await;
+            let update = timeout(FROZEN_AFTER / 2, self.changes.next()).await;
 
             // Check the clock before the update, because a waiter that was frozen must not trust it.
             let now = env.now();
-            if now.since(self.awake) > FROZEN_AFTER || Instant::now() >= self.poll_at {
+            if now.since(self.awake) > FROZEN_AFTER {
                 return Woken::ReadQueue { changed_at: 0 };
             }
             self.awake = now;
@@ -134,13 +138,10 @@ pub(super) struct Behind {
     /// every entry ahead.
     pub deletions_left: usize,
     pub deletions: WatchStream,
-    pub poll_at: Instant,
-    /// The blocker, if a poll reads only that key.
-    pub polled_blocker: Option<KeyRange>,
 }
 
 impl Behind {
-    async fn woken(&mut self, api: &SharedBackend) -> Woken {
+    async fn woken(&mut self) -> Woken {
         loop {
             // The waiter's own key comes first: once it is deleted, the other deletions do not matter.
             let mut changed_at = 0;
@@ -160,12 +161,6 @@ impl Behind {
                     }
                     Err(woken) => return woken,
                 },
-                () = sleep_until(self.poll_at) => {
-                    if !may_exist(api, self.polled_blocker.clone()).await {
-                        return Woken::ReadQueue { changed_at: 0 };
-                    }
-                    self.poll_at = Instant::now() + POLL_INTERVAL;
-                }
             }
 
             if self.deletions_left == 0 {
@@ -177,18 +172,6 @@ impl Behind {
     /// Counts the keys that may have been entries in this lock's queue.
     fn count(&self, keys: &[Bytes]) -> usize {
         keys.iter().filter(|key| self.name.is_none() || LockKey::name_in(key) == self.name).count()
-    }
-}
-
-/// Returns true if `key` exists, or if a temporary error prevents reading it. Returns false if `key` is `None`.
-async fn may_exist(api: &SharedBackend, key: Option<KeyRange>) -> bool {
-    let Some(key) = key else { return false };
-
-    let range = Range { count_only: true, ..Range::new(key) };
-    let read = api.range_with(range, Level::Linearizable.into(), CallOptions::default()).await;
-    match read {
-        Ok(answer) => answer.result.count > 0,
-        Err(error) => error.is_temporary(api.fails_over()),
     }
 }
 
@@ -210,23 +193,5 @@ fn events_of(update: Option<Result<WatchUpdate, Error>>) -> Result<Option<(Heade
             Err(Woken::ReadQueue { changed_at: 0 })
         }
         Some(Err(error)) => Err(Woken::WatchFailed(error)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_waiter_of_a_short_queue_polls_within_a_minute() {
-        assert_eq!([0, 1, 11, 600].map(|position| poll_interval(position).as_secs()), [5, 10, 60, 60]);
-    }
-
-    #[test]
-    fn the_polls_of_a_long_queue_do_not_come_together() {
-        let due_within = |limit| (0..100_000).filter(|position| poll_interval(*position) <= limit).count();
-
-        assert_eq!(due_within(Duration::from_secs(60)), 601);
-        assert_eq!(due_within(Duration::from_secs(70)), 701);
     }
 }

@@ -41,13 +41,14 @@ pub(super) struct Cluster {
     own_key: Arc<Mutex<Bytes>>,
     log: Arc<Mutex<String>>,
     last_renewal: Arc<Mutex<Option<Instant>>>,
+    watches_started: Arc<Mutex<usize>>,
 }
 
 impl Cluster {
     pub fn new(schedule: Vec<(Duration, String)>) -> Cluster {
-        let (own_key, log, last_renewal) = Default::default();
+        let (own_key, log, last_renewal, watches_started) = Default::default();
         let env = Env::new(Arc::new(PausedClock(Instant::now())), Arc::new(Tcp), Arc::new(|| 7 << 12));
-        Cluster { env, began: Instant::now(), schedule, own_key, log, last_renewal }
+        Cluster { env, began: Instant::now(), schedule, own_key, log, last_renewal, watches_started }
     }
 
     pub fn note(&self, what: &str) {
@@ -60,6 +61,10 @@ impl Cluster {
 
     pub fn last_renewal(&self) -> Option<Instant> {
         *self.last_renewal.lock()
+    }
+
+    pub fn watches_started(&self) -> usize {
+        *self.watches_started.lock()
     }
 
     fn state(&self) -> &str {
@@ -180,7 +185,15 @@ impl Backend for Cluster {
     }
 
     fn watch_with(&self, _: Watch, _: Option<Arc<Notify>>) -> Reply<'_, WatchStream> {
-        Box::pin(async move { Ok(stream::pending().boxed()) })
+        Box::pin(async move {
+            *self.watches_started.lock() += 1;
+            if self.state() != "crowded" {
+                return Ok(stream::pending().boxed());
+            }
+
+            self.note("is refused a watch");
+            Err(Error::Overloaded { what: "limits.watches_max".into(), limit: 1, retry_after: ROUND_TRIP })
+        })
     }
 
     fn scan(&self, _: Scan, _: Consistency, _: CallOptions) -> Reply<'_, ScanAnswer> {

@@ -85,6 +85,15 @@ async fn a_waiter_of_etcd_polls_its_blocker_and_reads_the_queue_again_only_after
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_next_waiter_keeps_its_watch_while_it_polls() {
+    let cluster = Cluster::new(vec![(Duration::ZERO, "busy".into())]);
+    let acquired =
+        acquire(&cluster, LockOptions::new("job"), Policy::default(), sleep(duration("55s")), |_| {});
+    assert!(acquired.await.is_err());
+    assert_eq!(cluster.watches_started(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_candidate_whose_work_changes_its_own_state_can_be_spawned() {
     let cluster = Cluster::new(vec![(Duration::ZERO, "free".into())]);
     let mut terms = 0;
