@@ -108,6 +108,11 @@ impl Outline {
             self.end = excess.main;
             self.ids.truncate(self.ids.partition_point(|id| id.main < self.end));
         }
+
+        // The first revision alone has too many changes, so the rest of the walk would find nothing.
+        if self.end == self.from {
+            self.next = None;
+        }
     }
 
     fn bytes(&self) -> usize {
@@ -133,10 +138,11 @@ pub(crate) struct Outlines {
 }
 
 impl Outlines {
-    /// Removes and returns an outline for `filter` that covers `revision`.
+    /// Removes and returns an outline for `filter` that covers `revision`, or that has found it too large. Otherwise every
+    /// part of a large revision would have to find that out again.
     pub(super) fn take(&mut self, filter: &EventFilter, revision: Revision) -> Option<Outline> {
         let (_, nearest) = self.by_name.range(name(filter, 0)..=name(filter, revision)).next_back()?;
-        if nearest.end <= revision {
+        if nearest.end <= revision && nearest.from < revision {
             return None;
         }
 
@@ -157,5 +163,26 @@ impl Outlines {
         self.bytes += outline.bytes();
         let replaced = self.by_name.insert(name(&outline.filter, outline.from), outline);
         self.bytes -= replaced.map_or(0, |replaced| replaced.bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revision_with_too_many_changes_is_outlined_only_once() {
+        let filter = EventFilter::new(KeyRange::prefix("a"));
+        let ids = (0..=IDS_MAX as u32).map(|sub| RecordId { main: 5, sub }).collect();
+        let mut outline = Outline { ids, chunks: 2, ..Outline::new(&filter, 5, 9) };
+        outline.sort_and_trim();
+
+        let mut outlines = Outlines::default();
+        outlines.keep(outline);
+        assert!(outlines.take(&filter, 6).is_none(), "later revisions get an outline of their own");
+
+        let kept = outlines.take(&filter, 5).expect("the next part finds the outline");
+        assert!(kept.next.is_none(), "the walk has ended");
+        assert!(kept.since(RecordId { main: 5, sub: 1 }).is_none(), "the part is read by a scan");
     }
 }
