@@ -97,11 +97,8 @@ where
 
     // Count the bytes below TLS, so that a part of a record is a sign of life too.
     let io = Counted::new(io, connection.clone());
-
-    // Boxed so that the state of the TLS handshake does not stay in the connection's task.
-    let opening = Box::pin(open(io, &settings));
     let opened = tokio::select! {
-        opened = timeout(HANDSHAKE_TIME_MAX, opening) => opened,
+        opened = timeout(HANDSHAKE_TIME_MAX, open(io, &settings)) => opened,
         () = connection.evicted() => return,
     };
     let Ok(Ok((io, is_http2))) = opened else {
