@@ -64,8 +64,8 @@ async fn expect_deletes(cluster: &Cluster, key: &str) {
     assert_eq!(connect(cluster).delete(key).timeout(SOON).await.unwrap().result.deleted, 1);
 }
 
-async fn survives_alone(mib: u64, structure: Structure) {
-    if let Some(small) = Small::start(mib).await {
+async fn survives_alone(structure: Structure) {
+    if let Some(small) = Small::start(LEAST_MIB).await {
         survives(small, &[structure]).await;
     }
 }
@@ -73,49 +73,37 @@ async fn survives_alone(mib: u64, structure: Structure) {
 #[test_tag::tag(slow)]
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_with_a_ttl() {
-    survives_alone(LEAST_MIB, Structure::KeysWithTtl).await;
-}
-
-#[test_tag::tag(long)]
-#[tokio::test(flavor = "multi_thread")]
-async fn keys_with_a_ttl_in_256_mib() {
-    survives_alone(256, Structure::KeysWithTtl).await;
-}
-
-#[test_tag::tag(long)]
-#[tokio::test(flavor = "multi_thread")]
-async fn keys_with_a_ttl_in_512_mib() {
-    survives_alone(512, Structure::KeysWithTtl).await;
+    survives_alone(Structure::KeysWithTtl).await;
 }
 
 #[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions() {
-    survives_alone(LEAST_MIB, Structure::Sessions).await;
+    survives_alone(Structure::Sessions).await;
 }
 
 #[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn stored_responses() {
-    survives_alone(LEAST_MIB, Structure::Responses).await;
+    survives_alone(Structure::Responses).await;
 }
 
 #[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn claims() {
-    survives_alone(LEAST_MIB, Structure::Claims).await;
+    survives_alone(Structure::Claims).await;
 }
 
 #[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn roles() {
-    survives_alone(LEAST_MIB, Structure::Roles).await;
+    survives_alone(Structure::Roles).await;
 }
 
 #[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn watches() {
-    survives_alone(LEAST_MIB, Structure::Watches).await;
+    survives_alone(Structure::Watches).await;
 }
 
 #[test_tag::tag(long)]

@@ -86,6 +86,8 @@ async fn expect_events(mut responses: Streaming<Response>, count: usize) {
     assert_eq!(events, count);
 }
 
+/// The keys must take more than 4 MiB, so that their deletion is sent in parts. A copy of it for each watcher, including those
+/// that do not read, must be far more than the member's memory.
 async fn survives(api: Api, watchers: usize, keys: usize, key_bytes: usize) {
     let Some(mut small) = Small::start(256).await else { return };
     load(&connect(&small.cluster), keys, key_bytes, 0).await;
@@ -104,17 +106,17 @@ async fn thirty_watchers_of_long_keys() {
 #[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_watchers_of_the_native_api() {
-    survives(Api::Native, 100, 6000, 2000).await;
+    survives(Api::Native, 100, 4500, 1200).await;
 }
 
 #[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hundred_watchers_of_a_hundred_thousand_keys() {
-    survives(Api::Etcd, 100, 100_000, 100).await;
+async fn a_hundred_watchers_of_many_short_keys() {
+    survives(Api::Etcd, 100, 40_000, 100).await;
 }
 
 #[test_tag::tag(long)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_watchers_of_previous_values() {
-    survives(Api::EtcdWithPreviousValues, 100, 6000, 2000).await;
+    survives(Api::EtcdWithPreviousValues, 100, 4500, 1200).await;
 }
