@@ -1,6 +1,7 @@
 package quorate
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -107,7 +108,8 @@ func (c *Client) writeIn[T response](
 ) (T, error) {
 	defer s.finish(number)
 
-	for p := (plan{isWrite: true}); ; p.maybeApplied = true {
+	var giveUpAt time.Time // set when the oldest write first finds no room
+	for p, rounds := (plan{isWrite: true}), 0; ; p.maybeApplied, rounds = true, rounds+1 {
 		advanced := s.advanced.next()
 		oldest, _ := s.oldestAndNext()
 
@@ -118,15 +120,25 @@ func (c *Client) writeIn[T response](
 			s.recordResponse(number, oldest, proto.Size(message))
 		}
 
-		// Only a retry under the same number can settle an unknown outcome, and it may fit once older writes have
-		// finished. The oldest write cannot wait, because only its own end frees any response.
+		// Only a retry under the same number can settle an unknown outcome. It may fit once older writes have finished.
 		e, _ := err.(*Error)
-		if e == nil || !e.isSessionFull() || !e.MaybeApplied || number == oldest {
+		if e == nil || !e.isSessionFull() || !e.MaybeApplied {
 			return value, err
+		}
+
+		// The oldest write waits briefly for other clients to make room. Only its own end frees this session's responses.
+		var paused <-chan time.Time
+		if number == oldest {
+			giveUpAt = cmp.Or(giveUpAt, time.Now().Add(quotaWait))
+			if time.Now().After(giveUpAt) {
+				return value, err
+			}
+			paused = time.After(pauseAfter(rounds))
 		}
 
 		select {
 		case <-advanced:
+		case <-paused:
 		case <-ctx.Done():
 			return value, withOutcome(interrupted(ctx, e), true)
 		}

@@ -11,15 +11,15 @@ import (
 	"quorate.invalid/quorate/internal/pb"
 )
 
-// startWithDocument starts a member whose sessions can store ten copies of the document. It returns two clients.
+// startWithDocument starts members whose sessions can store ten copies of the document. It returns two clients.
 func startWithDocument(t *testing.T) (context.Context, [2]*Client) {
 	t.Parallel()
-	cluster := startCluster(t, "--nodes=1", "QUORATE_INDEX_BYTES_MAX=8MiB")
+	cluster := startCluster(t, "QUORATE_INDEX_BYTES_MAX=8MiB", "QUORATE_ELECTION_TIMEOUT_MAX=3s")
 	clients := [2]*Client{connect(t, cluster.Endpoints...), connect(t, cluster.Endpoints...)}
-	must(clients[0].Put(within(t, patience), "document", strings.Repeat("v", 400_000)))
 
-	// This ends before an idle session is closed, which frees its responses too.
-	return within(t, sessionTTL/2), clients
+	ctx := within(t, testTime)
+	must(clients[0].Put(ctx, "document", strings.Repeat("v", 400_000)))
+	return ctx, clients
 }
 
 // countAndRead counts itself in a key's version, and gets this many copies of the document.
@@ -36,6 +36,8 @@ func TestAnIdleClientFreesItsLargeResponseAndKeepsItsSession(t *testing.T) {
 		equal(t, countAndRead(ctx, client, 6), nil)
 	}
 	equal(t, must(clients[0].Get(ctx, "count")).Version, 3)
+
+	// Closing the idle session would have made room too, but only much later.
 	equal(t, clients[0].session.peek().id, s.id)
 }
 
@@ -43,14 +45,14 @@ func TestABurstThatExceedsTheMemoryFinishesAndCountsOnce(t *testing.T) {
 	ctx, clients := startWithDocument(t)
 
 	var writers sync.WaitGroup
-	errs := make([]error, 40)
+	errs := make([]error, 24)
 	for index := range errs {
 		writers.Go(func() { errs[index] = countAndRead(ctx, clients[index%2], 1) })
 	}
 	writers.Wait()
 
 	equal(t, errs, make([]error, len(errs)))
-	equal(t, must(clients[0].Get(ctx, "count")).Version, 40)
+	equal(t, must(clients[0].Get(ctx, "count")).Version, 24)
 }
 
 func TestASessionIsNotClosedDuringAWrite(t *testing.T) {

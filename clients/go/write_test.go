@@ -190,7 +190,8 @@ func TestAWriteThatMayHaveBeenAppliedNeverGetsAnotherNumber(t *testing.T) {
 		return nil, fromDetail(&pb.ErrorDetail{Reason: pb.Reason_OVERLOADED, Limit: limit}, "")
 	})
 	is(t, err, ErrUnknownOutcome)
-	equal(t, numbers, []uint64{3, 3})
+	equal(t, len(numbers) > 2, true)
+	equal(t, slices.Compact(numbers), []uint64{3})
 }
 
 func TestATransactionThatIsTooLongFailsBeforeItsLeasesAreGranted(t *testing.T) {

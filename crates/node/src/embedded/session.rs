@@ -3,6 +3,8 @@
 //! The program cannot ask another member when a leader fails during its write. So this member does what a client does:
 //! it numbers the writes in a session, which lets the state machine recognize a repetition.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use futures::{FutureExt, future::BoxFuture};
 use quorate_client::session::{self, SequenceNumber, SessionOwner, TTL};
 use quorate_raft::types::Proposal;
@@ -81,13 +83,20 @@ impl Embedded {
     }
 
     async fn repeat(&self, proposal: &Proposal, kind: Kind, call: &Call) -> Result<Applied, Error> {
-        // Repeating a proposal cannot make room in its session, because each attempt acknowledges the same responses.
+        // A repetition acknowledges no further responses, so it may never find room in a full session. It is worth the
+        // wait only to settle an unknown outcome.
+        let may_leave_session = AtomicBool::new(kind == Kind::RepeatableWrite);
         let propose = || {
             self.node.inner.writes.propose_encoded(proposal, call).map(|proposed| match proposed {
-                Err(error) if kind == Kind::RepeatableWrite && session::is_full(&error) => Ok(Err(error)),
-                proposed => proposed.map(Ok),
+                Err(error) if may_leave_session.load(Relaxed) && session::is_full(&error) => Ok(Err(error)),
+                Err(error) => {
+                    may_leave_session.fetch_and(!error.maybe_committed(), Relaxed);
+                    Err(error)
+                }
+                Ok(applied) => Ok(Ok(applied)),
             })
         };
+
         match self.retry(kind, call, propose).await? {
             Attempted { output, unknown: Some(error) } if output.as_ref().ok().is_none_or(is_unrecorded) => {
                 Err(error)
