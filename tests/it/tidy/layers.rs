@@ -25,7 +25,7 @@ pub const CLIENT: Layers = Layers(&[
     ("", "env pb tls zone credentials holders turns abandoned streams backend api"),
     // What is built on any store.
     ("recipes/", "options loss backoff leaving queue own_key detached entry"),
-    ("recipes/queue_watcher/", "wait mod"),
+    ("recipes/queue_watcher/", "poll wait mod"),
     ("recipes/", "waiter lock election keeper kept_lease registration holding tenure guard"),
     ("recipes/acquire/", "decision interruptions arrival mod"),
     ("recipes/", "candidate methods"),
@@ -39,7 +39,7 @@ pub const CLIENT: Layers = Layers(&[
     ("call/", "plan attempts uploads"),
     // The whole client.
     ("", "lib variables"),
-    ("call/", "erased srv login connect"),
+    ("call/", "proxy erased srv login connect"),
     ("call/silence/", "decision mod"),
     ("call/reach/", "decision mod"),
     ("call/", "hedge nearest cut_off session mod"),
