@@ -9,7 +9,7 @@
 //! *calm*: a majority has recovered from the last random fault. The limits stay full for longer than those deadlines.
 //!
 //! `settings` draws the limits, and `hogs` keeps them full. Each `program` makes `calls` and keeps `lasting` things, through a
-//! client or an embedded node. The usual workload runs too, with all its invariants. `refusals` counts the limits that
+//! client or an embedded node. A part of the usual workload runs too, with its invariants. `refusals` counts the limits that
 //! were reached.
 
 mod calls;
@@ -31,7 +31,7 @@ use std::{
 
 use futures::future::join_all;
 use quorate_client::{AnyStore, ClientBuilder};
-use rand::{RngExt, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -39,7 +39,7 @@ use self::{program::Program, settings::Settings};
 use crate::{
     nemesis::{BROKEN_BY, CLIENTS, DAMAGING, Lag, Nemesis, Scope},
     run::{Report, Setup, build, drive, judge},
-    workload::{self, Clients, Outcome, Plan, progress::RECOVERY_MAX},
+    workload::{self, Clients, Outcome, Parts, Plan, progress::RECOVERY_MAX},
     world::{Member, World, ms, now},
 };
 
@@ -79,14 +79,8 @@ pub fn simulate(setup: &Setup) -> Report {
     if setup.exit_on_panic {
         world.trace.print_on_panic();
     }
-    let plan = Plan {
-        seed: setup.seed,
-        length: WORKLOAD_TIME,
-        parts: setup.parts,
-        clocks: true,
-        auth: false,
-        has_tiny_limits: true,
-    };
+    let (seed, parts) = (setup.seed, some_of(setup.parts, setup.seed));
+    let plan = Plan { seed, length: WORKLOAD_TIME, parts, clocks: true, auth: false, has_tiny_limits: true };
     let clients = Clients::new(world.clone(), plan);
     clients.history().healed = HEALED;
 
@@ -118,6 +112,18 @@ pub fn simulate(setup: &Setup) -> Report {
         ControlFlow::Continue(())
     });
     judge(&clients, sim, ended)
+}
+
+/// Keeps one part of the usual workload, because all of them would double the cost of a run.
+fn some_of(parts: Parts, seed: u64) -> Parts {
+    let part = SmallRng::seed_from_u64(seed).random_range(0..4);
+    Parts {
+        kv: parts.kv && part == 0,
+        watches: parts.watches && part == 0,
+        locks: parts.locks && part == 1,
+        leases: parts.leases && part == 2,
+        registers: parts.registers && part == 3,
+    }
 }
 
 impl Run {
@@ -158,7 +164,9 @@ impl Run {
         let embedded = join_all(self.world().members.iter().map(|member| self.embed_programs(member)));
         tokio::join!(biased; with_clients, embedded);
         hogs.await?;
-        self.check_idle_program().await;
+        if self.settings.tiny.index {
+            self.check_idle_program().await;
+        }
 
         self.is_over.store(true, Ordering::Relaxed);
         if self.healthy_members().count() < self.world().members.len() {

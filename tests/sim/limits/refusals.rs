@@ -42,6 +42,7 @@ fn why_unreachable(limit: Capacity) -> Option<&'static str> {
         Capacity::Claims => {
             "it is fixed by the log format, and no caller shares a lease among that many calls"
         }
+        Capacity::WaiterBytes => "no library lets a member wait for it, and too few other callers do",
         Capacity::ProbeBytes => "the port for probes is not simulated",
         Capacity::Backups => "backups are not simulated",
         Capacity::Alarms => "no caller raises etcd's alarms",
