@@ -54,19 +54,22 @@ func (l *Leadership) Resign(ctx context.Context) error {
 
 // Leader returns the current leader of an election, or [ErrNoLeader].
 func (c *Client) Leader(ctx context.Context, name string) (Leader, error) {
-	leader, _, err := c.leader(ctx, name)
-	if err == nil && leader.Token == 0 {
+	found, _, err := c.leader(ctx, name)
+	if err == nil && found.CreateRevision == 0 {
 		return Leader{}, ErrNoLeader
 	}
-	return leader, err
+	return leaderOf(found), err
 }
 
-func (c *Client) leader(ctx context.Context, name string) (_ Leader, revision int64, _ error) {
+// leader returns the leader's entry, which is zero if there is none.
+func (c *Client) leader(ctx context.Context, name string) (_ KeyValue, revision int64, _ error) {
 	request := &pb.LeaderRequest{Name: []byte(name)}
 	found, err := c.call(ctx, plan{}, func(ctx context.Context, m *member) (*pb.LeaderResponse, error) {
 		return pb.NewElectionClient(m).Leader(ctx, request)
 	})
+	return keyValueOf(found.GetLeader()), int64(found.GetHeader().GetRevision()), err
+}
 
-	kv := keyValueOf(found.GetLeader())
-	return Leader{Value: kv.Value, Token: kv.CreateRevision}, int64(found.GetHeader().GetRevision()), err
+func leaderOf(entry KeyValue) Leader {
+	return Leader{Value: entry.Value, Token: entry.CreateRevision}
 }
