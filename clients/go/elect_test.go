@@ -26,7 +26,7 @@ func TestWhatElectDoesAfterTheFirstTerm(t *testing.T) {
 		"own error":       {returns(own), 1, own},
 		"mistake":         {returns(invalid), 1, invalid},
 		"full disk":       {returns(fmt.Errorf("wrapped: %w", &Error{Reason: ReasonNoSpace})), 2, nil},
-		"full index":      {returns(&Error{Reason: ReasonTooLarge, limit: "index_bytes_max"}), 2, nil},
+		"full index":      {returns(&Error{Reason: ReasonTooLarge, limitKind: limitCluster}), 2, nil},
 		"unknown outcome": {returns(&Error{Reason: ReasonDeadline, MaybeApplied: true}), 2, nil},
 		"resigned":        {func(ctx context.Context, _ *Client, l *Leadership) error { return l.Resign(ctx) }, 2, nil},
 

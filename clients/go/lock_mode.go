@@ -3,6 +3,7 @@ package quorate
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -15,6 +16,9 @@ const permitsMax = 10_000
 // nativeEntry matches what follows the lock's name in the key of an entry that Quorate's own clients have written.
 // crates/types/src/lock_key.rs defines the keys of a queue.
 var nativeEntry = regexp.MustCompile(`^/[0-9a-f]{16}(x|s|p[1-9][0-9]{0,8})$`)
+
+// possibleEntry matches what follows the lock's name in the key of any client's entry, and in some other keys.
+var possibleEntry = regexp.MustCompile(`^/-?[[:xdigit:]]+(x|s|p[0-9]+)?$`)
 
 // A lockMode says with whom a holder shares its lock. The zero value is exclusive.
 //
@@ -79,54 +83,75 @@ func (m lockMode) entryKey(name string, lease uint64) string {
 	return fmt.Sprintf("%s/%016xx", name, lease)
 }
 
-// A queued is another caller's entry in a queue.
+// A queued is a key in the range of a queue.
 type queued struct {
-	key  string
-	mode lockMode
+	key     string
+	token   int64
+	lease   uint64
+	mode    lockMode
+	isEntry bool // false if only a member can tell
 }
 
 // decodeEntry returns false for the entries of etcd's clients, and for other data.
-func decodeEntry(name, key string) (queued, bool) {
+func decodeEntry(name, key string) (lockMode, bool) {
 	rest := strings.TrimPrefix(key, name)
 	if !nativeEntry.MatchString(rest) {
-		return queued{}, false
+		return lockMode{}, false
 	}
 
 	switch mode := rest[len("/")+16:]; mode[0] {
 	case 's':
-		return queued{key, lockMode{kind: pb.LockMode_SHARED}}, true
+		return lockMode{kind: pb.LockMode_SHARED}, true
 	case 'p':
 		permits, err := strconv.Atoi(mode[1:])
-		return queued{key, lockMode{pb.LockMode_PERMITS, permits}}, err == nil
+		return lockMode{pb.LockMode_PERMITS, permits}, err == nil
 	}
-	return queued{key, lockMode{}}, true
+	return lockMode{}, true
 }
 
-// blockers returns keys of which at least one must be deleted before an entry of this mode holds the lock. ahead lists
-// entries before it, nearest first. It may omit some, and the entry holds the lock only if none of all blocks it.
-func (m lockMode) blockers(ahead []queued) (keys []string) {
+// mayBeEntry returns false for the keys that certainly are no entries of this lock, such as those of a nested one.
+func mayBeEntry(name, key string) bool {
+	return possibleEntry.MatchString(strings.TrimPrefix(key, name))
+}
+
+// A blocker says what must be deleted before an entry can hold the lock. It is zero if nothing must, and other entries
+// may still block it afterwards.
+type blocker struct {
+	key       string // this entry
+	deletions int    // or else at least this many entries ahead, whichever they are
+}
+
+// blocker finds what blocks an entry of this mode. ahead lists entries before it, nearest first. It may omit some, and
+// the entry holds the lock only if none of all blocks it.
+func (m lockMode) blocker(ahead []queued) blocker {
 	for _, other := range ahead {
 		if m.isExclusive() || other.mode.kind != m.kind {
-			return []string{other.key}
+			return blocker{key: other.key}
 		}
 	}
 	if m.kind == pb.LockMode_SHARED {
-		return nil
+		return blocker{}
 	}
 
-	// Any n entries block the waiter if it or one of them allows only n holders. With the nearest such entries as blockers,
-	// a release wakes only as many waiters as there are permits, unless the released entry had a lower number than theirs.
-	lowest := m.permits
-	for index, farthest := range ahead {
-		lowest = min(lowest, max(farthest.mode.permits, 1))
-		if index+1 < lowest {
-			continue
-		}
-
-		for _, other := range ahead[:lowest-1] {
-			keys = append(keys, other.key)
-		}
-		return append(keys, farthest.key)
+	// In the best case, the entries with the lowest numbers leave first, because each of them then raises the limit too.
+	limits := make([]int, len(ahead))
+	for index, other := range ahead {
+		limits[index] = min(other.mode.permits, m.permits)
 	}
-	return nil
+	slices.Sort(limits)
+
+	for deleted, lowest := range limits {
+		if len(ahead)-deleted < lowest {
+			return blocker{deletions: deleted}
+		}
+	}
+	return blocker{deletions: len(ahead)}
+}
+
+// blockerBehind is like blocker, for an entry that follows this many others of the same mode, which is not exclusive.
+func (m lockMode) blockerBehind(others int) blocker {
+	if m.kind == pb.LockMode_SHARED {
+		return blocker{}
+	}
+	return blocker{deletions: max(others+1-m.permits, 0)}
 }

@@ -30,6 +30,21 @@ func joinQueue(ctx context.Context, client *Client, name string, letter rune) en
 	return e
 }
 
+func positionOf(ctx context.Context, e entry) position {
+	return must(e.newWaiter().findPosition(ctx))
+}
+
+// fillQueue writes this many entries of other clients, whose keys end with suffix. It returns their keys.
+func fillQueue(ctx context.Context, client *Client, name, suffix string, count int) (keys []string) {
+	var others Txn
+	for range count {
+		keys = append(keys, fmt.Sprintf("%s/%016x%s", name, newLeaseID(), suffix))
+		others.Then = append(others.Then, OpPut(keys[len(keys)-1], ""))
+	}
+	must(client.Txn(ctx, others))
+	return keys
+}
+
 func TestTheClientAndTheMembersAgreeOnWhoHolds(t *testing.T) {
 	ctx, client, prefix := begin(t)
 	var queues sync.WaitGroup
@@ -47,10 +62,9 @@ func TestTheClientAndTheMembersAgreeOnWhoHolds(t *testing.T) {
 				return pb.NewLockClient(m).Inspect(ctx, &pb.LockInspectRequest{Name: []byte(name)})
 			}))
 			for index, e := range entries {
-				blockers := must(e.findPosition(ctx)).blockers
-				holds := queue.GetEntries()[index].GetHolds()
-				if holds != (len(blockers) == 0) || !slices.Equal(must(e.askForBlockers(ctx)), blockers) {
-					t.Errorf("entry %d of %s has the blockers %q", index, modes, blockers)
+				p := positionOf(ctx, e)
+				if queue.GetEntries()[index].GetHolds() != p.holds() || must(e.askForBlocker(ctx)) != p.blocker {
+					t.Errorf("entry %d of %s has the blocker %+v", index, modes, p.blocker)
 				}
 			}
 		})
@@ -68,23 +82,33 @@ func TestEverySmallSemaphoreFollowsTheModel(t *testing.T) {
 	extend = func(ahead []queued) {
 		for permits := 1; permits <= 4; permits++ {
 			mode := lockMode{pb.LockMode_PERMITS, permits}
-			if blockers := mode.blockers(ahead); fits(mode, ahead) != (len(blockers) == 0) {
-				t.Fatalf("%v behind %v has the blockers %q", mode, ahead, blockers)
+			if blocker := mode.blocker(ahead); fits(mode, ahead) != (blocker.deletions == 0) {
+				t.Fatalf("%v behind %v has the blocker %v", mode, ahead, blocker)
+			}
+			if !slices.ContainsFunc(ahead, func(other queued) bool { return other.mode != mode }) {
+				equal(t, mode.blockerBehind(len(ahead)), mode.blocker(ahead))
 			}
 
-			// However little a waiter has read, it cannot get its turn while all its blockers remain.
-			for read := range len(ahead) + 1 {
-				blockers := mode.blockers(ahead[:read])
-				left := slices.DeleteFunc(slices.Clone(ahead), func(other queued) bool { return !slices.Contains(blockers, other.key) })
-				if len(blockers) > permits || len(blockers) > 0 && fits(mode, left) {
-					t.Fatalf("%v behind %v waits for %q", mode, ahead[:read], blockers)
+			// However little a waiter has read, it cannot get its turn with fewer deletions than it waits for.
+			for deleted := range 1 << len(ahead) {
+				var left []queued
+				for index, other := range ahead {
+					if deleted&(1<<index) == 0 {
+						left = append(left, other)
+					}
+				}
+
+				for read := range len(ahead) + 1 {
+					if blocker := mode.blocker(ahead[:read]); fits(mode, left) && len(ahead)-len(left) < blocker.deletions {
+						t.Fatalf("%v behind %v waits for %v, but fits behind %v", mode, ahead[:read], blocker, left)
+					}
 				}
 			}
 
 			if len(ahead) < 5 {
-				own, _ := decodeEntry("l", mode.entryKey("l", uint64(len(ahead))))
-				equal(t, own.mode, mode)
-				extend(append([]queued{own}, ahead...))
+				decoded, _ := decodeEntry("l", mode.entryKey("l", uint64(len(ahead))))
+				equal(t, decoded, mode)
+				extend(append([]queued{{mode: mode}}, ahead...))
 			}
 		}
 	}
@@ -101,10 +125,51 @@ func TestAWaiterSeesALowerNumberBeyondWhatItReads(t *testing.T) {
 	}
 	must(client.Txn(ctx, others))
 	last := joinQueue(ctx, client, name, '3')
-	equal(t, must(last.findPosition(ctx)).blockers, []string{lowest.guard.Key})
+	equal(t, positionOf(ctx, last).blocker, blocker{deletions: 1})
 
 	must(client.Delete(ctx, lowest.guard.Key))
 	must(last.awaitTurn(ctx))
+}
+
+// The client's earlier entries let a waiter skip most of the queue, but only where that is known to be uniform.
+func TestAWaiterAccountsForTheEntriesAheadOfTheClientsOwn(t *testing.T) {
+	ctx, client, prefix := begin(t)
+	const others = nearestSharedKeys + 6
+
+	for _, row := range []struct {
+		first, rest string
+		letter      rune
+		want        blocker // of the second of two entries behind them; a key stands for that of the first
+	}{
+		{"s", "s", 's', blocker{}},
+		{"x", "s", 's', blocker{key: "first"}},
+		{"p3", "s", 's', blocker{key: "first"}},
+		{"p3", "p3", '3', blocker{deletions: others}},
+		{"s", "p3", '3', blocker{key: "first"}},
+	} {
+		name := prefix + row.first + row.rest
+		if first := fillQueue(ctx, client, name, row.first, 1); row.want.key != "" {
+			row.want.key = first[0]
+		}
+		fillQueue(ctx, client, name, row.rest, others)
+
+		positionOf(ctx, joinQueue(ctx, client, name, row.letter))
+		equal(t, positionOf(ctx, joinQueue(ctx, client, name, row.letter)).blocker, row.want)
+	}
+}
+
+func TestALowerNumberFarAheadBindsAllLaterCallers(t *testing.T) {
+	ctx, client, name := begin(t)
+	lowest := fillQueue(ctx, client, name, fmt.Sprint("p", nearestSharedKeys+4), 1)[0]
+	fillQueue(ctx, client, name, "p1000", nearestSharedKeys+2)
+
+	lock := func() (*Lock, error) { return client.Lock(ctx, name, WithPermits(1000), lasting) }
+	must(lock())
+	waiter := inBackground(lock)
+	eventually(t, "the second caller waits", func() bool { return countCountdowns(client, name) == 1 })
+
+	must(client.Delete(ctx, lowest))
+	must(waiter())
 }
 
 func TestTryLockInEveryPairOfModes(t *testing.T) {
@@ -129,7 +194,7 @@ func TestASemaphoreNeverHasMoreHoldersThanPermits(t *testing.T) {
 	var holders atomic.Int64
 	var callers sync.WaitGroup
 
-	// The first holders stay until the queue is long enough for both ways of waiting.
+	// The first holders stay until the queue is longer than what a waiter reads at first.
 	const count = nearestSharedKeys + 8
 	isFull := make(chan struct{})
 	for range count {
@@ -180,15 +245,11 @@ func TestASharedCallerSeesAHolderBeyondWhatItReads(t *testing.T) {
 	for index, holder := range []string{fmt.Sprintf("%016xx", kept.ID()), fmt.Sprintf("%x", kept.ID())} { // ours, and etcd's
 		name := fmt.Sprint(prefix, index)
 		must(client.Put(ctx, name+"/"+holder, "", WithLease(kept.ID())))
-		equal(t, must(joinQueue(ctx, client, name, 's').findPosition(ctx)).blockers, []string{name + "/" + holder})
+		equal(t, positionOf(ctx, joinQueue(ctx, client, name, 's')).key, name+"/"+holder)
 
-		var others Txn
-		for i := range nearestSharedKeys {
-			others.Then = append(others.Then, OpPut(fmt.Sprintf("%s/%016xs", name, i+1), ""))
-		}
-		must(client.Txn(ctx, others))
+		fillQueue(ctx, client, name, "s", nearestSharedKeys)
 		last := joinQueue(ctx, client, name, 's')
-		equal(t, must(last.findPosition(ctx)).blockers, []string{name + "/" + holder})
+		equal(t, positionOf(ctx, last).key, name+"/"+holder)
 
 		must(client.Delete(ctx, name+"/"+holder))
 		must(last.awaitTurn(ctx))
