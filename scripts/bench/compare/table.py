@@ -58,8 +58,14 @@ ETCD_API = quorate_bench("--etcd")
 RUST_WITH_RETRIES = quorate_bench("--retry", "--endpoints")
 GO_MODULE = go_client("quorate", knows_all_members=True)
 GO_ETCD = go_client("etcd", knows_all_members=True)
+GO_SETUP = ["create", "fill"]
 
 IDLE = Load("idle")
+
+
+def needs_no_semaphore(load: Load) -> bool:
+    return not load.workload.startswith("handover-")
+
 
 SIDES = {
     "etcd": Side("etcd", ETCD, ETCD_API),
@@ -78,9 +84,9 @@ SIDES = {
     "zookeeper": Side("ZooKeeper", ZOOKEEPER, go_client("zookeeper"), ["create"], compile_seconds=6),
     "nats": Side("NATS", NATS, go_client("nats"), ["create"], lambda load: load.workload != "lock"),
 
-    "go-module": Side("Go module", QUORATE(), GO_MODULE, ["create", "fill"]),
-    "go-on-quorate": Side("etcd's client on Quorate", QUORATE(), GO_ETCD, ["create", "fill"]),
-    "go-on-etcd": Side("etcd's client on etcd", ETCD, GO_ETCD, ["create", "fill"]),
+    "go-module": Side("Go module", QUORATE(), GO_MODULE, GO_SETUP),
+    "go-on-quorate": Side("etcd's client on Quorate", QUORATE(), GO_ETCD, GO_SETUP, needs_no_semaphore),
+    "go-on-etcd": Side("etcd's client on etcd", ETCD, GO_ETCD, GO_SETUP, needs_no_semaphore),
 
     "floor": Side("floor", FLOOR, floor_client, can_run=lambda load: load == Load("put")),
     "embedded-1": Side("embedded, alone", HOSTS(size=1), idle, can_run=lambda load: load == IDLE),
@@ -112,6 +118,9 @@ GO_CALLS = """
     put-and-delete-range leader-read follower-read member-read nearest-eventual-read shared-lock semaphore
     election-term update txn-with-ttl open-mirror-of-1000 put-until-mirrored put-until-watched status-of-all
 """
+
+# scripts/bench/load/crowds_*.go define these. Each has its own number of callers.
+GO_CROWDS = "handover-at-10-permits handover-at-500-permits shared-lock-of-1000 standby-of-1000-observers"
 
 COMPARISONS = {
     "etcd": Comparison(
@@ -156,7 +165,13 @@ COMPARISONS = {
         """The callers share one client, which knows all members. etcd's client makes the nearest equivalent of each of
         the module's calls. `own-lock` gives each caller a lock, and `lock` has one for all.""",
         sides=["go-module", "go-on-quorate", "go-on-etcd"],
-        loads=[*each("put get own-lock", 1, 64), Load("lock", 64), *each(GO_CALLS, 1, 16)],
+        loads=[
+            *each("put get own-lock", 1, 64),
+            Load("lock", 64),
+            *each(GO_CALLS, 1, 16),
+            *each(GO_CROWDS, 1),
+            Load("second-with-1000-mirrors"),
+        ],
         figures=["ops_per_s", "client_cpu_us_per_op", "total_cpu_us_per_op"],
         ratios=[("go-module", "go-on-quorate"), ("go-module", "go-on-etcd")],
         settings=Settings(duration=1, warmup=0.25, value_size=100, connections=1),

@@ -55,7 +55,7 @@ var connectors = map[string]func(endpoints string) (connection, error){
 var (
 	library     = flag.String("client", "", "quorate, etcd, zookeeper or nats")
 	endpoints   = flag.String("endpoints", "", "comma-separated members; only one for ZooKeeper and NATS")
-	workload    = flag.String("workload", "put", "put, get, local-get, lock, own-lock or a call; create and fill write their keys")
+	workload    = flag.String("workload", "put", "put, get, local-get, lock, own-lock, a call or a crowd; create and fill write their keys")
 	clients     = flag.Int("clients", 1, "concurrent operations")
 	connections = flag.Int("connections", 8, "connections that the clients share")
 	keyCount    = flag.Int("keys", 1000, "number of keys")
@@ -105,6 +105,14 @@ func main() {
 		return
 	}
 
+	if g, ok := shared[0].(gatherer); ok {
+		// The name is new, so that the holders of an earlier run cannot be in the way.
+		if setUp, ok := g.crowds(fmt.Sprint(*workload, "-", os.Getpid()))[*workload]; ok {
+			check(json.NewEncoder(os.Stdout).Encode(measureCrowd(setUp())))
+			return
+		}
+	}
+
 	operations := make([]operation, *clients)
 	for client := range operations {
 		operations[client] = must(prepare(shared[client%len(shared)], client, keys))
@@ -124,6 +132,8 @@ func prepare(through connection, client int, keys []string) (operation, error) {
 		return func() error { return checkValue(through.get(anyKey())) }, nil
 	case "local-get":
 		return func() error { return checkValue(through.localGet(anyKey())) }, nil
+	case "second-with-1000-mirrors":
+		return secondWithMirrors(through)
 	case "lock", "own-lock":
 		// The name is new, so that the holders of an earlier run cannot be in the way.
 		name := fmt.Sprint("lock-", os.Getpid())
@@ -153,11 +163,7 @@ func measure(operations []operation) report {
 		running.Go(func() { latencies[client] = repeat(operate, from, end) })
 	}
 
-	var servers []int
-	for pid := range strings.FieldsFuncSeq(*serverPids, func(r rune) bool { return r == ',' }) {
-		servers = append(servers, must(strconv.Atoi(pid)))
-	}
-
+	servers := serverProcesses()
 	time.Sleep(time.Until(from))
 	serverBefore, clientBefore := cpuTime(servers...), cpuTime(os.Getpid())
 	time.Sleep(time.Until(end))
@@ -169,13 +175,24 @@ func measure(operations []operation) report {
 	if len(all) == 0 {
 		log.Fatal("no operation has started during the measurement")
 	}
+	return summarize(all, *duration, serverCPU, clientCPU)
+}
 
-	slices.Sort(all)
-	count := float64(len(all))
+func serverProcesses() (pids []int) {
+	for pid := range strings.FieldsFuncSeq(*serverPids, func(r rune) bool { return r == ',' }) {
+		pids = append(pids, must(strconv.Atoi(pid)))
+	}
+	return pids
+}
+
+// summarize reports on operations that have taken these times together.
+func summarize(latencies []time.Duration, elapsed, serverCPU, clientCPU time.Duration) report {
+	slices.Sort(latencies)
+	count := float64(len(latencies))
 	return report{
-		OpsPerSecond: count / duration.Seconds(),
-		P50:          all[len(all)/2].Seconds() * 1e3,
-		P99:          all[len(all)*99/100].Seconds() * 1e3,
+		OpsPerSecond: count / elapsed.Seconds(),
+		P50:          latencies[len(latencies)/2].Seconds() * 1e3,
+		P99:          latencies[len(latencies)*99/100].Seconds() * 1e3,
 		ServerCPU:    serverCPU.Seconds() * 1e6 / count,
 		ClientCPU:    clientCPU.Seconds() * 1e6 / count,
 	}
