@@ -18,7 +18,7 @@ func occupy(t *testing.T, client *Client, key string) *subscription {
 
 func TestARefusedWatchTriesTheOtherMembersAlone(t *testing.T) {
 	t.Parallel()
-	cluster, ctx := startCluster(t, "QUORATE_WATCHES_MAX=1"), within(t, testTime)
+	cluster, ctx := startCluster(t, "QUORATE_WATCHES_MAX=1", "QUORATE_ELECTION_TIMEOUT_MAX=3s"), within(t, testTime)
 	client := connect(t, cluster.Endpoints...)
 
 	// Each member has room for one, so a watch that moved would find no place.
@@ -32,7 +32,7 @@ func TestARefusedWatchTriesTheOtherMembersAlone(t *testing.T) {
 
 func TestLongWithoutRoomAWatchFailsButAMirrorAndARegistrationKeepTrying(t *testing.T) {
 	t.Parallel()
-	cluster, ctx := startCluster(t, "QUORATE_WATCHES_MAX=1"), within(t, testTime)
+	cluster, ctx := startCluster(t, "QUORATE_WATCHES_MAX=1", "QUORATE_ELECTION_TIMEOUT_MAX=3s"), within(t, testTime)
 	filler := connect(t, cluster.Endpoints[1:]...)
 	fillers := []*subscription{occupy(t, filler, "filler"), occupy(t, filler, "filler")}
 
