@@ -268,12 +268,18 @@ impl Responses {
             Err(status) => return self.0.lock().end(u64::MAX, &status),
         };
 
+        let mut is_served = false;
         loop {
             match responses.message().await {
                 Ok(Some(response)) => self.0.lock().deliver(response),
                 Ok(None) => return self.0.lock().break_off("the member has closed it"),
+                // tonic reports HTTP's 404 in place of the first message. No call has reached a member then.
+                Err(status) if !is_served && status.code() == Code::Unimplemented => {
+                    return self.0.lock().end(u64::MAX, &status);
+                }
                 Err(status) => return self.0.lock().break_off(status.message()),
             }
+            is_served = true;
         }
     }
 }
