@@ -125,6 +125,6 @@ async fn grpc_watches_do_not_stall_the_runtime() {
         delete_all_keys(&cluster).await;
         join_all(watches.iter_mut().map(|watch| watch.next())).await
     };
-    let events = expect_share(&cluster, 70, events).await;
+    let events = expect_share(&cluster, 80, events).await;
     assert_eq!(events, [Some(KEYS); 4 * CLIENTS]);
 }
