@@ -10,19 +10,22 @@ use super::*;
 /// Four responses of this size fill the budget.
 const VALUE_BYTES: usize = 1 << 20;
 
-/// Starts a member with a budget of 4 MiB for responses, and with two values that are not cached.
+/// Starts a member with a budget of 4 MiB for responses, a small value, and one that is too large for the cache.
 async fn start() -> (Cluster, Node) {
-    let cluster = Cluster::start(1, |config| {
-        config.index_bytes_max = 16 << 20;
-        config.value_cache_bytes = 0;
-    })
-    .await;
+    let cluster = Cluster::start(1, |config| config.index_bytes_max = 16 << 20).await;
     let (node, _) = cluster.roles().await;
 
-    node.put_with(put("small"), within(SOON)).await.unwrap();
+    for _ in 0..2 {
+        node.put_with(put("small"), within(SOON)).await.unwrap();
+    }
     node.put_with(Put { value: vec![1; VALUE_BYTES].into(), ..put("large") }, within(SOON)).await.unwrap();
     eventually("the engine has the large value", || node.inner.state.has_slow_reads().then_some(())).await;
     (cluster, node)
+}
+
+/// Gets the first version of the small value. The cache has only the second.
+fn get_uncached() -> Op {
+    Op::Range(Range { revision: quorate_types::FIRST_REVISION + 1, ..get("small") })
 }
 
 async fn occupy_point_reads(node: &Node) -> impl Sized {
@@ -56,7 +59,7 @@ async fn estimates_wait_for_point_reads_and_delay_no_other_write() {
     let (_cluster, node) = start().await;
     let occupied = occupy_point_reads(&node).await;
 
-    let read = async |_| write(&node, open_session(&node).await, Op::Range(get("small"))).await;
+    let read = async |_| write(&node, open_session(&node).await, get_uncached()).await;
     let others = async {
         until_waiting(&node, READERS).await;
 
@@ -100,7 +103,7 @@ async fn a_full_budget_rejects_without_reading_and_passes_what_frees_room() {
     }
 
     // A value of unknown size is no reason to reject a write.
-    write(&node, open_session(&node).await, Op::Range(get("small"))).await.unwrap();
+    write(&node, open_session(&node).await, get_uncached()).await.unwrap();
 
     let _occupied = occupy_point_reads(&node).await;
     let late = open_session(&node).await;
