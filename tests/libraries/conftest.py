@@ -22,6 +22,9 @@ def pytest_configure(config):
 
 
 def pytest_generate_tests(metafunc):
+    if "plays" not in metafunc.fixturenames:
+        return
+
     cells = [
         pytest.param(name, library, marks=[pytest.mark.long] if row.is_long else [])
         for name, row in ROWS.items()
@@ -35,7 +38,8 @@ def plays(request):
     """Starts all selected rows. Yields a future of the outcomes for each row and library."""
     option, selected = request.config.getoption, defaultdict(list)
     for item in request.session.items:
-        selected[item.callspec.params["name"]].append(item.callspec.params["library"])
+        if "plays" in item.fixturenames:
+            selected[item.callspec.params["name"]].append(item.callspec.params["library"])
 
     light, heavy, futures = ThreadPoolExecutor(option("jobs")), ThreadPoolExecutor(1), {}
     for name, libraries in selected.items():

@@ -17,6 +17,7 @@ from cluster import Cluster as HostsCluster
 from rig import Addresses, generate_certificates, within
 from rig import Cluster as Rig
 
+from .library import HOSTS
 from .waiting import PATIENCE, eventually
 
 # Longer than the defaults, so that a busy machine causes no elections.
@@ -47,6 +48,8 @@ class Cluster(HostsCluster):
         self.root_password, self.token = None, ""
         # The members that have a fault.
         self.faulty = set()
+        # The limits that a row has filled.
+        self.limits = []
         if row.tls:
             self.flags += ["--tls-cert=member.pem", "--tls-key=member-key.pem", "--tls-client-ca=client-ca.pem"]
             files = {"CA": "ca.pem", "CERT": "client.pem", "KEY": "client-key.pem"}
@@ -85,15 +88,23 @@ class Cluster(HostsCluster):
     def follower(self):
         return min(set(self.healthy()) - {self.leader()})
 
-    def calls(self, method=""):
-        """Returns the number of calls of Quorate's own API, or of one method, summed over the healthy members."""
+    def metric(self, name, *labels, members=None):
+        """Sums the series of a metric that contain each text in `labels`, by default over the healthy members."""
         total = 0
-        for member in self.healthy():
+        for member in members or self.healthy():
             status, text = self.request(member, 7601, "/metrics", timeout=PATIENCE)
             assert status == 200, f"member {member} has no metrics"
-            lines = re.findall(r"^grpc_server_started_total\{.*quorate\.v1.*", text, re.MULTILINE)
-            total += sum(float(line.split()[-1]) for line in lines if f'grpc_method="{method}' in line)
+            lines = re.findall(rf"^{name}[{{ ].*", text, re.MULTILINE)
+            total += sum(float(line.split()[-1]) for line in lines if all(label in line for label in labels))
         return int(total)
+
+    def calls(self, method=""):
+        """Returns the number of calls of Quorate's own API, or of one method, summed over the healthy members."""
+        return self.metric("grpc_server_started_total", "quorate.v1", f'grpc_method="{method}')
+
+    def watches(self, *members):
+        """Returns the number of open watches on these members, or on all healthy ones."""
+        return self.metric("quorate_watches", members=members)
 
     # Keys and locks
 
@@ -199,6 +210,11 @@ class Cluster(HostsCluster):
                     self.network.sever([member], set(self.ids) - {member})
                 case _:
                     raise ValueError(fault)
+
+    def confine_libraries(self, member):
+        """Lets the libraries reach only this member, until the network heals. Returns endpoints that begin with it."""
+        self.network.sever(HOSTS.values(), set(self.ids) - {member})
+        return sorted(self.endpoints, key=lambda endpoint: endpoint != self.endpoint(member))
 
     def lose_quorum(self):
         """Kills all members but one follower."""

@@ -4,13 +4,12 @@ import socket
 import time
 
 from harness.library import outcomes
+from harness.limits import Disk, Index
 from harness.proxy import StreamEndingProxy
 from harness.table import row
 from harness.waiting import eventually
 
-# What fills up, and the reason of the errors while it is full.
-FULL = {"disk": "no_space", "index": "too_large"}
-SMALL_INDEX = ["--index-bytes-max=1MiB", "--history-kept=0s"]
+FULL = {"disk": Disk, "index": Index}
 
 
 def start_proxy(cluster):
@@ -202,40 +201,20 @@ def holder_is_named(cluster, library):
     assert socket.gethostname() in value and str(client.process.pid) in value, f"the lock has the value {value!r}"
 
 
-def fill(cluster, what):
-    def rejects_a_put(key="probe"):
-        return not cluster.call(1, "kv/put", {"key": key})
-
-    if what == "disk":
-        cluster.resize_disk(free_mib=100)
-        eventually(lambda: rejects_a_put("aw=="), "the disk is full")
-        return
-    # Each key takes 3 kB, and the index has room for a few hundred.
-    assert any(rejects_a_put(f"Zmls{number:04}" * 500) for number in range(2000)), "the index does not fill up"
-
-
-def free(cluster, what):
-    if what == "disk":
-        cluster.resize_disk(free_mib=1000)
-    else:
-        cluster.ask("kv/compaction", revision=cluster.delete("fil"))
-    cluster.put("probe")
-
-
-@row(*FULL, flags=SMALL_INDEX, long=True)
+@row(*FULL, flags=Index.flags, long=True)
 def full(cluster, library, what):
     """While the disk or index is full, errors name the cause. A holder stays, and its waiter and new callers resume."""
     name, client = f"locks/{library}", library.connect()
     lock, waiter = client.lock(name), client.begin_lock(name)
     eventually(lambda: cluster.count(f"{name}/") == 2, "the waiter is in the queue")
 
-    yield lambda: fill(cluster, what)
+    limit = yield lambda: FULL[what].fill(cluster)
     # The key is as long as those that no longer fit.
     long_name = f"{library}{'x' * 3000}"
     for call in client.begin("put", key=long_name, timeout=5), client.begin_lock(long_name, timeout=5):
-        assert call.reason() == FULL[what], f"{call.command} has ended with {str(call.failure())[:300]}"
+        assert call.reason() == limit.reason, f"{call.command} has ended with {str(call.failure())[:300]}"
 
-    yield lambda: free(cluster, what)
+    yield limit.free
     client.expect_held(lock)
     client.do("unlock", lock=lock)
     waiter.value()
@@ -258,15 +237,15 @@ def restore(cluster, library):
     assert library.connect().begin_lock(name).value() > token
 
 
-@row(*FULL, flags=SMALL_INDEX, apart=True, long=True)
+@row(*FULL, flags=Index.flags, apart=True, long=True)
 def election_loop_when_full(cluster, library, what):
     """An election loop keeps campaigning while the disk or index is full, and wins once there is room."""
-    fill(cluster, what)
+    limit = FULL[what].fill(cluster)
     terms = library.connect().begin("lead", key="x" * 3000, ttl=10)
     eventually(lambda: cluster.calls() > 10 or terms.done(), "the candidate has tried several times")
     assert not terms.items, "the candidate has won while there was no room"
 
-    free(cluster, what)
+    limit.free()
     terms.wait_for_items(bool, "the candidate leads")
 
 
