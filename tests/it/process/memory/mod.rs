@@ -1,8 +1,11 @@
 //! Members whose memory is nearly used up, or just large enough by the manual.
 
 mod budgets;
+mod charges;
+mod crowds;
 mod fill;
 mod large_writes;
+mod lasting;
 mod sizing;
 mod small;
 mod watchers;

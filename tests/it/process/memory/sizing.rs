@@ -1,8 +1,10 @@
-//! The formula in `docs/sizing.md` leaves room to undo the deletion of all keys.
+//! The formula in `docs/sizing.md` leaves room to undo the deletion of all keys, and for the connected programs.
 
 use std::fs;
 
-use quorate_config::machine::index_bytes_max;
+use quorate_api::charges::{PIPELINE_BYTES, WATCH_STREAM_BYTES};
+use quorate_config::machine::{connection_bytes_max, index_bytes_max};
+use quorate_transport::connection_bytes;
 
 use super::*;
 use crate::support::{
@@ -22,6 +24,7 @@ struct Formula {
     lease_overhead: f64,
     factor: f64,
     fixed_mib: f64,
+    program_kib: f64,
 }
 
 impl Formula {
@@ -34,6 +37,7 @@ impl Formula {
             lease_overhead: after("A key with a lease needs its length again, plus "),
             factor: after("2. Give each member "),
             fixed_mib: after("times the index's size, plus "),
+            program_kib: after("## Connected programs\n\nAllow "),
         }
     }
 
@@ -54,6 +58,41 @@ async fn filled(members: u64, index_bytes_max: u64, keys: usize, flags: &[&str])
     let cluster = Cluster::start(spec).await;
     load(&connect(&cluster), keys, KEY_BYTES, 0).await;
     cluster
+}
+
+#[test]
+fn a_member_that_is_sized_by_the_manual_has_room_for_its_programs() {
+    let formula = Formula::read();
+
+    // A program has a session and a watch, which count as data, and a stream for each.
+    let program_data = 3 << 10;
+    let streams = (WATCH_STREAM_BYTES + PIPELINE_BYTES) as u64;
+
+    // If every key is short and has its own lease, the data is about twice as large as the index. The manual asks for
+    // more memory with TLS, but keys without leases do not need it.
+    let cases = [(connection_bytes(false), 2.1), (connection_bytes(true), 1.0)];
+
+    for programs in [500, 2048, 4096, 30_000] {
+        for index_mib in [0, 10, 38, 240, 1200] {
+            let index = f64::from(index_mib << 20);
+            let memory = formula.memory(index) + programs * formula.program_kib as u64 * 1024;
+
+            // To connect more programs than the default allows, an operator sets the limit, which then holds.
+            let default_limit = (memory / (128 << 10)).min(4096).max(memory / (256 << 10));
+            let programs = programs.min(default_limit);
+
+            for (connection, data_factor) in cases {
+                let room =
+                    connection_bytes_max(memory, (index * data_factor) as u64 + programs * program_data);
+                let that_fit = room / (connection as u64 + streams);
+                assert!(
+                    that_fit >= programs,
+                    "{that_fit} of {programs} programs fit into {} MiB",
+                    memory >> 20
+                );
+            }
+        }
+    }
 }
 
 #[test_tag::tag(long)]
