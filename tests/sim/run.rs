@@ -108,9 +108,11 @@ impl Setup {
         Setup { progress: true, joiners: 0, grown: false, bandwidth: None, auth: false, seconds: 30, ..self }
     }
 
-    /// Turns this into a run with tiny limits. Its members stay the same, and it has no large values.
+    /// Turns this into a run with tiny limits. Its members stay the same, and it has no large values. Only every tenth
+    /// seed has five members, because that doubles the cost.
     pub fn with_tiny_limits(self) -> Setup {
-        Setup { limits: true, joiners: 0, grown: false, bandwidth: None, auth: false, ..self }
+        let nodes = if self.seed.is_multiple_of(10) { 5 } else { 3 };
+        Setup { limits: true, nodes, joiners: 0, grown: false, bandwidth: None, auth: false, ..self }
     }
 
     pub fn layout(&self) -> Layout {

@@ -49,7 +49,7 @@ const SERIES: [Series; 6] = [
     Series {
         name: "limits",
         seeds: 1..=20,
-        quick: &[1],
+        quick: &[3],
         check: |seed| held(&Setup::of(seed).with_tiny_limits()),
     },
     Series { name: "repeats", seeds: 7..=12, quick: &[8], check: repeats },

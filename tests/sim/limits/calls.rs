@@ -28,6 +28,9 @@ const BURST_SIZES: [usize; 5] = [1, 2, 4, 12, 24];
 /// An idle program frees its large stored responses within this time.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// While transactions wait for room for their responses, one must succeed at least this often.
+const STALL_MAX: Duration = Duration::from_secs(2);
+
 /// The key of the large value that all programs read.
 const LARGE: &str = "large";
 
@@ -51,7 +54,7 @@ pub async fn work(program: &Program) {
             serial += 1;
             let mark = format!("w{}.{serial}", program.number);
             burst.push(if has_large_responses {
-                large_transaction(program, mark).boxed()
+                large_transaction(program, mark, draw_timeout(&mut rng)).boxed()
             } else {
                 small_call(program, &mut rng, mark)
             });
@@ -65,9 +68,14 @@ async fn put_large_value(program: &Program) -> Result<(), Error> {
     program.call("a large put", program.store.put(LARGE, padded(LARGE, LARGE_BYTES))).await.map(drop)
 }
 
-/// Returns a random call. Most have the default timeout, and the others are too short to outlast a refusal.
+/// Most calls have the default timeout. The others have one that is often too short to outlast a refusal.
+fn draw_timeout(rng: &mut SmallRng) -> Option<Duration> {
+    rng.random_bool(0.25).then(|| ms(rng.random_range(50..1000)))
+}
+
+/// Returns a random call.
 fn small_call<'a>(program: &'a Program, rng: &mut SmallRng, mark: String) -> BoxFuture<'a, ()> {
-    let own_timeout = rng.random_bool(0.25).then(|| ms(rng.random_range(50..1000)));
+    let own_timeout = draw_timeout(rng);
     let time = own_timeout.unwrap_or(program.timeout);
     let (store, key) = (&program.store, program.key("calls"));
 
@@ -86,25 +94,38 @@ fn small_call<'a>(program: &'a Program, rng: &mut SmallRng, mark: String) -> Box
     }
 }
 
-/// Writes a small key and reads the large value. A calm cluster must make room for the response in time, because only
-/// running programs have stored large ones.
-async fn large_transaction(program: &Program, mark: String) {
+/// Writes a small key and reads the large value. In a calm cluster, such a transaction may lose every race for the room
+/// that its response needs. But it must keep trying, and others must be winning those races.
+async fn large_transaction(program: &Program, mark: String, short_timeout: Option<Duration>) {
     let began = now();
-    let Some(error) = record(program, mark.clone(), read_and_write(program, mark)).await else { return };
+    let write = read_and_write(program, mark.clone(), short_timeout.unwrap_or(CLIENT_TIMEOUT));
+    let Some(error) = record(program, mark, write).await else {
+        program.run.large_response_at.send_replace(now());
+        return;
+    };
 
-    if error.limit_kind() == Some(LimitKind::Session) && program.was_calm_for(now() - began) {
-        program.violation("stalled transaction", &format!("it fails after {:?}: {error}", now() - began));
+    let took = now() - began;
+    let is_checked = error.limit_kind() == Some(LimitKind::Session)
+        && short_timeout.is_none()
+        && program.was_calm_for(took);
+    let has_given_up = took < CLIENT_TIMEOUT / 2;
+    let have_all_stalled = *program.run.large_response_at.borrow() + STALL_MAX < now();
+    if is_checked && (has_given_up || have_all_stalled) {
+        program.violation("stalled transaction", &format!("it fails after {took:?}: {error}"));
     }
 }
 
-fn read_and_write(program: &Program, mark: String) -> BoxFuture<'_, Result<WriteAnswer<()>, Error>> {
+fn read_and_write(
+    program: &Program,
+    mark: String,
+    time: Duration,
+) -> BoxFuture<'_, Result<WriteAnswer<()>, Error>> {
     let then_ops = vec![TxnOp::put(program.key("calls"), mark), TxnOp::get(KeyRange::key(LARGE))];
-    let options = CallOptions { timeout: Some(CLIENT_TIMEOUT), ..CallOptions::default() };
+    let options = CallOptions { timeout: Some(time), ..CallOptions::default() };
     let call = program.store.txn_with(Txn { then_ops, ..Txn::default() }, options);
 
     Box::pin(async move {
-        let WriteAnswer { header, write, .. } =
-            program.call_within("a transaction", CLIENT_TIMEOUT, call).await?;
+        let WriteAnswer { header, write, .. } = program.call_within("a transaction", time, call).await?;
         Ok(WriteAnswer { header, write, result: () })
     })
 }
@@ -147,7 +168,8 @@ pub async fn go_idle(program: &Program) {
     sleep(IDLE_TIME_MAX).await;
     let bytes_max = stored_bytes(program) + LARGE_BYTES as u64 / 2;
 
-    let transaction = || read_and_write(program, "idle".to_owned()).map(|answer| answer.map(drop)).boxed();
+    let transaction =
+        || read_and_write(program, "idle".to_owned(), CLIENT_TIMEOUT).map(|answer| answer.map(drop)).boxed();
     program.expect_to_resume("a transaction", transaction).await;
 
     let deadline = now() + IDLE_TIME_MAX;

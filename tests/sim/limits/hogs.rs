@@ -23,12 +23,12 @@ use crate::{
 };
 
 /// A hog begins before this time, in milliseconds.
-const START_MS_MAX: u64 = 12_000;
+const START_MS_MAX: u64 = 10_000;
 
-/// The most clients that watch one member. They exceed every tiny limit on watches, streams and connections.
-const WATCHERS_MAX: usize = 70;
+/// The most watches that a hog keeps at one member. They exceed every tiny limit on watches, streams and connections.
+const WATCHES_MAX: usize = 70;
 
-/// The number of concurrent writes of a hog.
+/// The number of writes or watches that a hog makes at a time.
 const BATCH: usize = 16;
 
 /// The most batches that a hog writes. They exceed every tiny limit on the cluster's state.
@@ -74,29 +74,35 @@ pub async fn work(run: Arc<Run>) {
     run.room.cancel();
 }
 
-/// Adds clients with one watch each to a member, until it refuses them.
+/// Adds watches to a member, until it refuses them.
 async fn fill_member(run: &Run, id: u64) {
     let (_, mut rng) = run.enroll();
     pause(&mut rng, 0, START_MS_MAX).await;
 
-    let mut watchers = JoinSet::new();
-    while !run.full_time_left().is_zero() {
-        while watchers.try_join_next().is_some() {}
+    // Connections and streams run out only if each watch has its own client.
+    let tiny = run.settings.tiny;
+    let watches_per_client = if tiny.connections || tiny.client_bytes { 1 } else { BATCH };
 
-        if watchers.len() < WATCHERS_MAX {
-            let builder = run.client_of(vec![client_addr(id)]).confined().timeout(ms(500));
-            let client = builder.build().expect("the endpoint is valid");
-            let started = client.watch("never").await;
-            match started {
-                Ok(updates) => {
-                    watchers.spawn(keep_watching(client, updates));
-                    continue;
-                }
-                Err(error) => refusals::count(run.world(), &error),
-            }
+    let mut watches = JoinSet::new();
+    while !run.full_time_left().is_zero() {
+        while watches.try_join_next().is_some() {}
+
+        let is_full = watches.len() >= WATCHES_MAX
+            || add_client(run, id, watches_per_client, &mut watches).await.is_err();
+        if is_full {
+            pause(&mut rng, 200, 1500).await;
         }
-        pause(&mut rng, 200, 1500).await;
     }
+}
+
+/// Opens `count` watches at a member with a new client.
+async fn add_client(run: &Run, id: u64, count: usize, watches: &mut JoinSet<()>) -> Result<(), Error> {
+    let client = run.client_of(vec![client_addr(id)]).confined().timeout(ms(500)).build()?;
+    for _ in 0..count {
+        let updates = client.watch("never").await.inspect_err(|error| refusals::count(run.world(), error))?;
+        watches.spawn(keep_watching(client.clone(), updates));
+    }
+    Ok(())
 }
 
 async fn keep_watching(_client: Client, mut updates: WatchStream) {

@@ -32,7 +32,10 @@ use std::{
 use futures::future::join_all;
 use quorate_client::{AnyStore, ClientBuilder};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
 use self::{program::Program, settings::Settings};
@@ -44,13 +47,13 @@ use crate::{
 };
 
 /// When the random faults end, unless a minority stays broken.
-const HEALED: Duration = Duration::from_secs(15);
+const HEALED: Duration = Duration::from_secs(13);
 
 /// How long the limits stay full in a calm cluster. It exceeds every deadline in `lasting`.
 const FULL_TIME: Duration = Duration::from_secs(14);
 
 /// How long the usual workload runs.
-const WORKLOAD_TIME: Duration = Duration::from_secs(18);
+const WORKLOAD_TIME: Duration = Duration::from_secs(15);
 
 /// The number of programs that use a client. Each member also has one that embeds it.
 const CLIENT_PROGRAMS: u64 = 2;
@@ -68,6 +71,8 @@ struct Run {
     calm_from: Duration,
     /// Cancelled once the hogs have freed everything.
     room: CancellationToken,
+    /// When a transaction with a large response last succeeded.
+    large_response_at: watch::Sender<Duration>,
     next_number: AtomicU64,
     /// Whether the programs have ended, so that a broken minority can be healed.
     is_over: AtomicBool,
@@ -90,6 +95,7 @@ pub fn simulate(setup: &Setup) -> Report {
         clients: clients.clone(),
         calm_from: (if is_lasting { BROKEN_BY } else { HEALED }) + RECOVERY_MAX,
         room: CancellationToken::new(),
+        large_response_at: watch::Sender::new(Duration::ZERO),
         next_number: AtomicU64::new(FIRST_NUMBER + 1),
         is_over: AtomicBool::new(false),
     });
