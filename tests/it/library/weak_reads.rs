@@ -97,9 +97,9 @@ async fn they_reconnect_to_a_balancer_but_stay_at_a_single_member() -> Result<()
 
 /// Leads each connection to the next member.
 async fn balance(listener: TcpListener, members: Vec<String>) {
-    for index in 0.. {
+    for address in members.iter().cycle() {
         let (mut client, _) = listener.accept().await.unwrap();
-        let mut member = TcpStream::connect(&members[index % members.len()]).await.unwrap();
+        let mut member = TcpStream::connect(address).await.unwrap();
         tokio::spawn(async move { copy_bidirectional(&mut client, &mut member).await });
     }
 }
