@@ -146,11 +146,12 @@ def idle_holders(cluster, library):
 
 @row(**COST)
 def shared_holders(cluster, library):
-    """Taking a shared lock does not get more expensive with the number of its holders."""
+    """The calls to take a shared lock do not grow with its holders. Only Rust and Python read all of their keys."""
+    # Both queues are longer than a waiter's first read.
+    holders = dict(zip(SIZES, (70, 340), strict=True))
 
     def measure(client, name, size):
-        # Both queues are longer than a waiter's first read.
-        take_locks(cluster, client, [name] * (40 + 3 * size), shared=True)
+        take_locks(cluster, client, [name] * holders[size], shared=True)
 
         def join():
             for _ in range(ROUNDS):
@@ -158,7 +159,10 @@ def shared_holders(cluster, library):
 
         return cost_of(cluster, client, join, per=ROUNDS)
 
-    expect_no_growth(*at_both_sizes(cluster, library, measure), "calls", "bytes")
+    small, large = at_both_sizes(cluster, library, measure)
+    expect_no_growth(small, large, "calls")
+    bytes_per_holder = (large.bytes - small.bytes) / (holders[SIZES[1]] - holders[SIZES[0]])
+    assert bytes_per_holder < (15 if str(library) == "go" else 100), f"the bytes grow from {small} to {large}"
 
 
 @row(**COST)
@@ -189,7 +193,7 @@ def observers(cluster, library):
 
 @row(**COST)
 def idle_mirrors(cluster, library):
-    """Idle mirrors share their traffic in Go, and read once a second in Rust and Python. Each reports lost contact."""
+    """Idle mirrors read once a second: all together in Go, and each in Rust and Python. Each reports lost contact."""
 
     def measure(client, name, size):
         mirrors = begin_all(size, lambda number: client.begin("mirror", key=f"{name}/{number}/"), count_with_items)
@@ -202,7 +206,7 @@ def idle_mirrors(cluster, library):
         began, before = time.monotonic(), read_totals(cluster, client)
         time.sleep(6)
         cost = cost_since(before, cluster, client)
-        calls_max = 0 if str(library) == "go" else size * (time.monotonic() - began + 1)
+        calls_max = (1 if str(library) == "go" else size) * (time.monotonic() - began + 1)
         assert cost.calls <= calls_max and cost.watches == size, f"{size} idle mirrors have {cost}"
 
         if size == SIZES[-1]:

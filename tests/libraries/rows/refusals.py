@@ -92,6 +92,8 @@ def no_room_for_watch(cluster, library):
     failure = client.begin("watch", key=f"{library}/", revision=start, timeout=None).failure(PATIENCE)
     assert failure and failure.reason == "overloaded" and "watches_max" in str(failure), f"the error is {failure}"
 
+    # A library that ended now would make room for the others' watches.
+    yield meet
     cluster.put(f"{library}/after")
     old.wait_for_items(lambda seen: f"{library}/after" in seen, "the old watch has the second change")
 
