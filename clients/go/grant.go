@@ -63,9 +63,18 @@ func grantRequest(id uint64, ttl time.Duration, seq *pb.SessionSeq) *pb.LeaseGra
 
 // revoke ends a lease, and returns the number of keys that this has deleted.
 func (c *Client) revoke(ctx context.Context, id uint64) (uint64, error) {
-	revoked, err := c.write(ctx, 0, func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.LeaseRevokeResponse, error) {
+	send := func(ctx context.Context, m *member, seq *pb.SessionSeq) (*pb.LeaseRevokeResponse, error) {
 		return pb.NewLeaseClient(m).Revoke(ctx, &pb.LeaseRevokeRequest{Id: id, WriteOptions: &pb.WriteOptions{Session: seq}})
-	})
+	}
+	revoked, err := c.write(ctx, 0, send)
+
+	// A lease must be able to end even if the cluster has no room for a session. Revoking it twice is harmless.
+	if failedWith(err, ReasonOverloaded) && limitKindOf(err) == limitCluster {
+		revoked, err = c.call(ctx, plan{isWrite: true}, func(ctx context.Context, m *member) (*pb.LeaseRevokeResponse, error) {
+			return send(ctx, m, nil)
+		})
+	}
+
 	if failedWith(err, ReasonLeaseNotFound) {
 		return 0, nil
 	}

@@ -2,13 +2,14 @@
 
 use prost::Message;
 use quorate_common::pb::convert;
-use quorate_types::{CallOptions, Error, Route, WriteAnswer};
+use quorate_types::{CallOptions, Error, ErrorClass, LimitKind, Route, WriteAnswer};
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
 use crate::{
     Client,
     call::{
+        Plan,
         retry::{self, Kind},
         session::{self, SequenceNumber},
     },
@@ -20,6 +21,9 @@ use crate::{
 pub(super) trait WriteMessage: Message + Clone {
     /// The number of writes in the request. Each needs its own sequence number.
     const WRITES: u64 = 1;
+
+    /// Whether the request ends a lease, which must be possible even if the cluster has no room for a session.
+    const IS_REVOKE: bool = false;
 
     /// Sets the options of an attempt, which contain the first of the sequence numbers.
     fn set_options(&mut self, options: Option<v1::WriteOptions>);
@@ -36,8 +40,15 @@ macro_rules! single_writes {
 }
 
 single_writes!(PutRequest, DeleteRequest, TxnRequest, CompactRequest, ImportRequest);
-single_writes!(LeaseGrantRequest, LeaseRevokeRequest);
-single_writes!(AuthChangeRequest, DeclareUserRequest, RotateSigningKeyRequest);
+single_writes!(LeaseGrantRequest, AuthChangeRequest, DeclareUserRequest, RotateSigningKeyRequest);
+
+impl WriteMessage for v1::LeaseRevokeRequest {
+    const IS_REVOKE: bool = true;
+
+    fn set_options(&mut self, options: Option<v1::WriteOptions>) {
+        self.write_options = options;
+    }
+}
 
 impl WriteMessage for v1::LeasedTxnRequest {
     const WRITES: u64 = 2;
@@ -79,10 +90,12 @@ impl Client {
 
         let mut refusals = 0;
         let answered = loop {
-            let number = if uses_own_session {
-                Some(self.inner.sessions.sequence_number(self, M::WRITES, plan.deadline).await?)
-            } else {
+            let number = if !uses_own_session {
                 None
+            } else if M::IS_REVOKE {
+                self.number_for_revoke(&mut plan).await?
+            } else {
+                Some(self.inner.sessions.sequence_number(self, M::WRITES, plan.deadline).await?)
             };
             let numbered = || {
                 let session = number.as_ref().map(SequenceNumber::for_attempt).or(options.session);
@@ -119,5 +132,24 @@ impl Client {
         let answer = convert(answered.message)?;
         self.learn_term(&answered.endpoint, &answer.header)?;
         Ok(answer)
+    }
+
+    /// Returns a sequence number for a revoke. If the cluster has no room for a session during the first half of the time,
+    /// it returns none, and changes `plan` so that the revoke is not repeated after an unknown outcome.
+    async fn number_for_revoke(&self, plan: &mut Plan) -> Result<Option<SequenceNumber>, Error> {
+        let sessions = &self.inner.sessions;
+        let halfway = plan.deadline - plan.remaining() / 2;
+
+        match sessions.sequence_number(self, 1, halfway).await {
+            Err(error) if error.limit_kind() == Some(LimitKind::Cluster) => {
+                plan.kind = Kind::Write;
+                plan.can_renumber = false;
+                Ok(None)
+            }
+            Err(error) if error.can_heal(true) => {
+                sessions.sequence_number(self, 1, plan.deadline).await.map(Some)
+            }
+            number => number.map(Some),
+        }
     }
 }
