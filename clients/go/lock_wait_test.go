@@ -147,7 +147,7 @@ func TestLongWaitersAndObserversPollWhileWatchesAreFull(t *testing.T) {
 
 	leader := joinQueue(ctx, direct, "election", 'x')
 	permits := fillQueue(ctx, direct, "pool", "p2", 2)
-	leaders := pull(t, client.Observe(ctx, "election"))
+	leaders := pull(t, client.Observe(ctx, "election", WithContactReports()))
 	must(leaders())
 
 	candidate, permit := joinQueue(ctx, client, "election", 'x'), joinQueue(ctx, client, "pool", '2')

@@ -124,6 +124,14 @@ func (s *subscription) hasStarted() bool {
 	return s.wasConfirmed
 }
 
+// lacksRoom reports whether members have refused the subscription, and none has ever confirmed it.
+func (s *subscription) lacksRoom() bool {
+	s.hub.mutex.Lock()
+	defer s.hub.mutex.Unlock()
+
+	return !s.wasConfirmed && s.search.began != 0
+}
+
 // poll returns the next change or the subscription's error, and whether there is either.
 func (s *subscription) poll() (_ change, ok bool, _ error) {
 	h := s.hub

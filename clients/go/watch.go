@@ -163,7 +163,11 @@ func (c *Client) relayWithContact(ctx context.Context, s *subscription, key stri
 			return &Error{Reason: ReasonFutureRevision, Message: message}
 		}
 
+		// A watch that has never found room has no contact to lose. Its members have responded, so this is no outage.
 		isInContact := k.isInContact()
+		if !isInContact && s.lacksRoom() {
+			return &Error{Reason: ReasonOverloaded, Message: "no member has room for the watch", limitKind: limitMember}
+		}
 		if isInContact != wasInContact && !yield(WatchResponse{Revision: int64(reached), OutOfContact: !isInContact}, nil) {
 			return nil
 		}
