@@ -25,7 +25,7 @@ use crate::{Messages, Reply, context::RpcContext};
 /// The size of the largest message that is encoded on the runtime's thread. Large values are only copied, which is fast.
 const INLINE_BYTES_MAX: usize = 256 << 10;
 
-/// The approximate memory of an event or a pair before it is encoded, without its key and value.
+/// Encoding an event or a pair takes about as long as copying this many bytes, apart from its key and value.
 const ITEM_BYTES: usize = 256;
 
 /// The size at which a frame takes no further messages.
@@ -126,12 +126,13 @@ impl<M: Message + 'static> Frames<M> {
 
     fn encode(&mut self, message: M, data: &mut Vec<u8>) {
         let length = message.encoded_len();
-        let bytes = length + (self.items)(&message) * ITEM_BYTES;
+        let work = length + (self.items)(&message) * ITEM_BYTES;
 
-        if bytes <= INLINE_BYTES_MAX {
+        // Only the encoded size is charged, as for sending. A higher charge would abort calls that fit into the budget.
+        if work <= INLINE_BYTES_MAX {
             append(&message, length, data);
         } else {
-            self.encoding = Some(encode_later(&self.builder, message, bytes));
+            self.encoding = Some(encode_later(&self.builder, message, length));
         }
     }
 }
