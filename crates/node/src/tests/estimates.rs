@@ -10,22 +10,24 @@ use super::*;
 /// Four responses of this size fill the budget.
 const VALUE_BYTES: usize = 1 << 20;
 
-/// Starts a member with a budget of 4 MiB for responses, a small value, and one that is too large for the cache.
+/// Starts a member with a budget of 4 MiB for responses, a small value and a large one.
 async fn start() -> (Cluster, Node) {
     let cluster = Cluster::start(1, |config| config.index_bytes_max = 16 << 20).await;
     let (node, _) = cluster.roles().await;
 
-    for _ in 0..2 {
-        node.put_with(put("small"), within(SOON)).await.unwrap();
-    }
+    node.put_with(put("small"), within(SOON)).await.unwrap();
     node.put_with(Put { value: vec![1; VALUE_BYTES].into(), ..put("large") }, within(SOON)).await.unwrap();
     eventually("the engine has the large value", || node.inner.state.has_slow_reads().then_some(())).await;
     (cluster, node)
 }
 
-/// Gets the first version of the small value. The cache has only the second.
-fn get_uncached() -> Op {
-    Op::Range(Range { revision: quorate_types::FIRST_REVISION + 1, ..get("small") })
+/// Stores more keys than a quick estimate visits, and returns their range.
+async fn put_many(node: &Node) -> Range {
+    for batch in 0..6 {
+        let then_ops = (0..100).map(|key| Op::put(format!("many/{batch}/{key}"), "")).collect();
+        node.txn_with(Txn { then_ops, ..Txn::default() }, within(SOON)).await.unwrap();
+    }
+    Range::new(KeyRange::prefix("many/"))
 }
 
 async fn occupy_point_reads(node: &Node) -> impl Sized {
@@ -57,9 +59,10 @@ async fn estimates_wait_for_point_reads_and_delay_no_other_write() {
     // One origin has fewer permits for slow writes than this.
     const READERS: usize = 10;
     let (_cluster, node) = start().await;
+    let many = put_many(&node).await;
     let occupied = occupy_point_reads(&node).await;
 
-    let read = async |_| write(&node, open_session(&node).await, get_uncached()).await;
+    let read = async |_| write(&node, open_session(&node).await, Op::Range(many.clone())).await;
     let others = async {
         until_waiting(&node, READERS).await;
 
@@ -102,8 +105,8 @@ async fn a_full_budget_rejects_without_reading_and_passes_what_frees_room() {
         full.push(session);
     }
 
-    // A value of unknown size is no reason to reject a write.
-    write(&node, open_session(&node).await, get_uncached()).await.unwrap();
+    // A small response still fits.
+    write(&node, open_session(&node).await, Op::Range(get("small"))).await.unwrap();
 
     let _occupied = occupy_point_reads(&node).await;
     let late = open_session(&node).await;
