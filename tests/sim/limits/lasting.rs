@@ -71,7 +71,7 @@ async fn take(program: &Program, name: &str, ttl: Duration) -> Option<LockGuard<
 /// Holds one lock after another. Most of them are broken, and the others are released.
 async fn hold_locks(program: &Program) {
     let mut rng = program.rng();
-    for serial in 0_u64.. {
+    for serial in 0..u64::MAX {
         pause(&mut rng, 200, 1500).await;
         let ttl = draw_ttl(&mut rng);
         let Some(lock) = take(program, &program.key(&format!("lock{serial}")), ttl).await else { continue };
@@ -92,7 +92,7 @@ async fn hold_locks(program: &Program) {
 
 async fn run_elections(program: &Program) {
     let mut rng = program.rng();
-    for serial in 0_u64.. {
+    for serial in 0..u64::MAX {
         pause(&mut rng, 200, 1500).await;
         let (name, ttl) = (program.key(&format!("election{serial}")), draw_ttl(&mut rng));
         let Some(leader) = take(program, &name, ttl).await else { continue };
