@@ -28,7 +28,7 @@ impl LongLived {
 /// The limits on calls that follow from a port's memory budget.
 #[derive(Clone, Copy, Debug)]
 pub struct CallLimits {
-    /// The calls that fill the shared pool. Watch streams and waiters together get only an [allowance](super::room) of them.
+    /// The calls that fill the shared pool. Watch streams and waiters together get only a part of them (`room`).
     pub port_calls: usize,
     /// Watch streams on all connections. They take half of the budget. Waiters get an allowance of the same number.
     pub port_watches: usize,
